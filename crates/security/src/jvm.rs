@@ -53,6 +53,11 @@ impl SystemProperties {
         self.0.get(name).map(String::as_str)
     }
 
+    /// The names of all properties.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     /// Returns whether a listener on `0.0.0.0` also accepts IPv6, which `java.net.preferIPv4Stack` turns off.
     #[must_use]
     pub fn is_dual_stack(&self) -> bool {

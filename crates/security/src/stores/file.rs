@@ -309,7 +309,11 @@ pub(super) fn trusted_binary(
 }
 
 /// Decrypts a private key with the first of `passwords` that fits. `key` is the setting that holds or names it.
-fn decrypted(key: &'static str, encrypted: &[u8], passwords: &[&str]) -> Result<Vec<u8>, StoreError> {
+pub(super) fn decrypted(
+    key: &'static str,
+    encrypted: &[u8],
+    passwords: &[&str],
+) -> Result<Vec<u8>, StoreError> {
     for password in passwords {
         match encryption::private_key(encrypted, password) {
             Ok(private) => return Ok(private),

@@ -3,7 +3,7 @@
 use super::pem;
 
 /// The PEM blocks of one of the two files that have these names, which are separated by blanks.
-fn named(file: &str, names: &str) -> String {
+pub(crate) fn named(file: &str, names: &str) -> String {
     let path = format!("{}/tests/stores/variants/{file}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).unwrap();
     let find = |name: &str| {

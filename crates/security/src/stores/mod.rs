@@ -5,6 +5,7 @@ mod encryption;
 mod file;
 mod identity;
 mod jks;
+mod loose;
 mod pem;
 mod pkcs12;
 
@@ -12,6 +13,7 @@ pub use default_trust::use_jvm_trust_store;
 pub(crate) use default_trust::{is_system as trusts_system, with_system as default_and_system_trust};
 pub use file::{KeyStore, Settings, StoreError, StoreFileVersions, TrustStore};
 pub(crate) use identity::Identity;
+pub(crate) use loose::{read_crls, read_private_key};
 
 /// The entries of a store.
 #[derive(Default)]

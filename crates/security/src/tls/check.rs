@@ -1,8 +1,9 @@
 //! Checks of a listener's TLS settings before they are used: at start, on reload, and in `ottla doctor` and `ottla config check`.
 
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{CertificateError, ClientConnection, Connection, Error, ServerConnection};
 
+use super::revocation::RevocationLists;
 use super::{ClientAuth, OBSOLETE_PROTOCOLS, PROTOCOLS, Server, client, config_error, entries};
 use crate::certificate::{Certificate, Role};
 use crate::stores::{KeyStore, Settings, StoreError, TrustStore, trusts_system};
@@ -70,6 +71,13 @@ pub fn check_listener(get: Settings<'_>, client_auth: ClientAuth, peers: Peers) 
                 format!("skipping {malformed} malformed certificates: remove them from the trust store"),
             ));
         }
+    }
+    if (client_auth != ClientAuth::None || peers != Peers::Clients)
+        && let Ok(trust) = TrustStore::load(get)
+        && let Ok(Some(lists)) = RevocationLists::load(get, &trust)
+    {
+        let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or_default();
+        report.warnings.extend(lists.warnings((!trusts_system(get)).then_some(&trust), now));
     }
     if let Ok(Some(store)) = KeyStore::load(get) {
         report

@@ -1,26 +1,35 @@
 //! TLS configurations of listeners and of clients, from Kafka's `ssl.*` keys.
 
 mod check;
+mod crl;
 mod host;
 mod name_constraints;
 mod own;
 mod path;
 mod policies;
 mod pss;
+mod revocation;
 mod verifier;
 
 use std::sync::Arc;
 
+use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ClientHello, WebPkiClientVerifier};
+use rustls::server::{ClientHello, NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, NamedGroup, ServerConfig, SupportedProtocolVersion, version};
 
 use crate::certificate::Certificate;
 use crate::stores::{KeyStore, Settings, StoreError, TrustStore};
 pub use check::{Peers, Report, check_listener, check_validity, handshake_with_itself};
 use own::OwnKeys;
+use revocation::RevocationLists;
+pub use revocation::{
+    CrlReport, RevocationOptionError, check_jvm_revocation, check_revocation_properties,
+    reload_revocation_lists,
+};
 
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 /// Versions that Java knows and has disabled. They may be listed, and are never negotiated.
@@ -145,6 +154,8 @@ pub struct Server {
     whole: Arc<ServerConfig>,
     /// All groups except P-384.
     usual: Arc<ServerConfig>,
+    /// The CRLs for client certificates.
+    revocations: Option<Arc<RevocationLists>>,
 }
 
 impl Server {
@@ -162,6 +173,7 @@ impl Server {
         })?;
         let keys = Arc::new(OwnKeys(store.identities));
         let versions = versions(get)?;
+        let mut revocations = None;
         let verifier: Arc<dyn ClientCertVerifier> = match client_auth {
             ClientAuth::None => WebPkiClientVerifier::no_client_auth(),
             mode => {
@@ -173,7 +185,8 @@ impl Server {
                         "ssl.client.auth needs a trust store, and this machine has no default one",
                     ));
                 }
-                Arc::new(verifier::Clients::new(&trust, is_required, &provider))
+                revocations = RevocationLists::load(get, &trust)?;
+                Arc::new(verifier::Clients::new(&trust, is_required, &provider).revoking(revocations.clone()))
             }
         };
         let with = |provider: Arc<CryptoProvider>| -> Result<ServerConfig, StoreError> {
@@ -184,6 +197,11 @@ impl Server {
             let mut config = builder.with_cert_resolver(keys.clone());
             // As in Java: a resuming client uses up its ticket and receives a new one.
             config.send_tls13_tickets = 1;
+            if revocations.is_some() {
+                // A resumed session skips the verification of the certificate.
+                config.send_tls13_tickets = 0;
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+            }
             Ok(config)
         };
         let mut usual = CryptoProvider::clone(&provider);
@@ -192,7 +210,22 @@ impl Server {
         // Both configurations authenticate clients identically, so a session from one can be resumed with the
         // other.
         usual.session_storage = whole.session_storage.clone();
-        Ok(Server { whole: Arc::new(whole), usual: Arc::new(usual) })
+        Ok(Server { whole: Arc::new(whole), usual: Arc::new(usual), revocations })
+    }
+
+    /// Returns whether client certificates are checked against CRLs.
+    #[must_use]
+    pub fn checks_revocation(&self) -> bool {
+        self.revocations.is_some()
+    }
+
+    /// Returns the reason if the current CRLs revoke one of the certificates that a connected client has presented.
+    #[must_use]
+    pub fn revocation_of(&self, presented: &[CertificateDer<'_>]) -> Option<String> {
+        let lists = self.revocations.as_ref()?;
+        let mut presented =
+            presented.iter().take(path::MAX_PRESENTED).filter_map(|bytes| Certificate::parse(bytes));
+        presented.find_map(|certificate| lists.check_listed(&certificate).err())
     }
 
     /// Returns the configuration to use for this ClientHello.
@@ -252,15 +285,22 @@ fn client_trusting(
         }
     };
     let trust = trust(get)?;
+    let revocations = RevocationLists::load(get, &trust)?;
+    let verifier = verifier::Servers::new(&trust, names, &provider).revoking(revocations.clone());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(get)?)
         .map_err(|error| config_error("ssl.cipher.suites", error))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier::Servers::new(&trust, names, &provider)));
-    Ok(Arc::new(match KeyStore::load(get)? {
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match KeyStore::load(get)? {
         Some(store) => builder.with_client_cert_resolver(Arc::new(OwnKeys(store.identities))),
         None => builder.with_no_client_auth(),
-    }))
+    };
+    if revocations.is_some() {
+        // A resumed session skips the verification of the certificate.
+        config.resumption = Resumption::disabled();
+    }
+    Ok(Arc::new(config))
 }
 
 /// Returns the subject of a DER certificate in Java's RFC 2253 format, or `None` if it is malformed.
@@ -271,5 +311,7 @@ pub fn distinguished_name(certificate: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod chain_tests;
+#[cfg(test)]
+mod revocation_tests;
 #[cfg(test)]
 mod tests;

@@ -21,13 +21,14 @@ use rustls::{CertificateError, DistinguishedName, OtherError};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::pss::Pss;
+use super::revocation::RevocationLists;
 use super::{name_constraints, policies};
 use crate::certificate::{Certificate, Role};
 use crate::der::{element, tag};
 use crate::stores::TrustStore;
 
 /// The most certificates of a peer that are considered. Java's limit is 10.
-const MAX_PRESENTED: usize = 32;
+pub(super) const MAX_PRESENTED: usize = 32;
 const VERSION_3: &[u8] = &[tag::WITHIN_0, 3, tag::INTEGER, 1, 2];
 const BASIC_CONSTRAINTS: &[u8] = &[tag::OBJECT_ID, 3, 0x55, 0x1d, 19];
 
@@ -44,6 +45,8 @@ pub(super) struct Trust {
     non_issuers: Vec<(Vec<u8>, String)>,
     /// The subjects of all entries, by which a client chooses its certificate.
     pub(super) subjects: Vec<DistinguishedName>,
+    /// The CRLs, if revocation is checked.
+    pub(super) revocations: Option<Arc<RevocationLists>>,
 }
 
 impl Trust {
@@ -84,6 +87,7 @@ impl Trust {
         let leaf = Certificate::parse(own).ok_or(CertificateError::BadEncoding)?;
         leaf.check_key().map_err(|why| rejected(leaf.fault(why)))?;
         if self.entries.contains(own) {
+            self.revocations.iter().try_for_each(|lists| lists.check_listed(&leaf)).map_err(rejected)?;
             // As in Java, the extensions of a pinned certificate do not matter. Unlike in Java, it expires.
             return check_period(&leaf, now).map(|()| leaf);
         }
@@ -99,7 +103,7 @@ impl Trust {
             skeletons[1..].iter().map(|skeleton| skeleton.whole[..].into()).collect();
         let fault = RefCell::new(None);
         let check = |path: &VerifiedPath<'_>| {
-            self.check_path(path, &presented, role).map_err(|why| {
+            self.check_path(path, &presented, role, now).map_err(|why| {
                 fault.borrow_mut().get_or_insert(why);
                 // The library goes on to other paths after this error.
                 webpki::Error::UnknownIssuer
@@ -118,12 +122,13 @@ impl Trust {
         }
     }
 
-    /// Checks the extensions along a path whose signatures are valid.
+    /// Checks the extensions and the revocations along a path whose signatures are valid.
     fn check_path(
         &self,
         path: &VerifiedPath<'_>,
         presented: &[Certificate<'_>],
         role: Role,
+        now: UnixTime,
     ) -> Result<(), String> {
         const LOST: &str = "the path has a certificate of unknown origin";
         let anchor = self.anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
@@ -144,7 +149,9 @@ impl Trust {
         }
         leaf.check_usage(role).map_err(|why| leaf.fault(why))?;
         name_constraints::check(&anchor, &chain, role)?;
-        policies::check(&chain)
+        policies::check(&chain)?;
+        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        self.revocations.iter().try_for_each(|lists| lists.check_path(&anchor, &chain, now))
     }
 
     /// The most helpful description of why no path was found.

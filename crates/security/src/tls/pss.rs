@@ -9,6 +9,7 @@ use rustls::pki_types::{InvalidSignature, alg_id};
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::RSAPublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
+use x509_parser::x509::AlgorithmIdentifier;
 
 use crate::certificate::Certificate;
 use crate::der::{element, tag};
@@ -35,7 +36,11 @@ pub(super) struct Pss {
 impl Pss {
     /// Returns the parameters of a certificate's signature, or `None` if it is of another kind.
     pub(super) fn of(certificate: &Certificate<'_>) -> Result<Option<Pss>, String> {
-        let algorithm = &certificate.x509.signature_algorithm;
+        Pss::of_algorithm(&certificate.x509.signature_algorithm)
+    }
+
+    /// Returns the parameters of a signature algorithm, or `None` if it is of another kind.
+    pub(super) fn of_algorithm(algorithm: &AlgorithmIdentifier<'_>) -> Result<Option<Pss>, String> {
         if algorithm.algorithm.to_id_string() != RSASSA_PSS {
             return Ok(None);
         }

@@ -38,7 +38,7 @@ fn time(seconds: u64) -> UnixTime {
 }
 
 /// Performs a handshake as a broker does.
-fn meet(
+pub(super) fn meet(
     listener: &Server,
     client: &Arc<ClientConfig>,
     host: &'static str,
@@ -200,7 +200,7 @@ fn client_needs_no_hello_retry_with_a_curves_only_server() {
         ServerConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
     let old =
         Arc::new(builder.unwrap().with_no_client_auth().with_cert_resolver(usual.cert_resolver.clone()));
-    let listener = Server { whole: old.clone(), usual: old };
+    let listener = Server { whole: old.clone(), usual: old, revocations: None };
     let server = meet(&listener, &client(&settings(TRUST)).unwrap(), "localhost").unwrap();
     assert_eq!(server.handshake_kind(), Some(HandshakeKind::Full));
 }

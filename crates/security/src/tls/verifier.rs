@@ -1,5 +1,7 @@
 //! The certificate verifiers that rustls calls, for servers' and for clients' certificates.
 
+use std::sync::Arc;
+
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
@@ -10,6 +12,7 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::host;
 use super::path::{Trust, skeleton};
+use super::revocation::RevocationLists;
 use crate::certificate::Role;
 use crate::stores::TrustStore;
 
@@ -29,6 +32,12 @@ impl Servers {
             checks_host,
             algorithms: provider.signature_verification_algorithms,
         }
+    }
+
+    /// Makes it reject the certificates that these CRLs revoke or do not cover.
+    pub(super) fn revoking(mut self, lists: Option<Arc<RevocationLists>>) -> Servers {
+        self.trust.revocations = lists;
+        self
     }
 }
 
@@ -86,6 +95,12 @@ impl Clients {
             is_required,
             algorithms: provider.signature_verification_algorithms,
         }
+    }
+
+    /// Makes it reject the certificates that these CRLs revoke or do not cover.
+    pub(super) fn revoking(mut self, lists: Option<Arc<RevocationLists>>) -> Clients {
+        self.trust.revocations = lists;
+        self
     }
 }
 

@@ -61,12 +61,20 @@ impl KeySet {
     /// # Errors
     /// [`KeySetError`].
     pub fn parse(text: &str) -> Result<KeySet, KeySetError> {
+        KeySet::parse_if(text, &|key| {
+            key["use"] != "enc"
+                && key["key_ops"].as_array().is_none_or(|all| all.iter().any(|op| op == "verify"))
+        })
+    }
+
+    /// Like [`KeySet::parse`], with the caller's rule for the keys that may verify signatures.
+    pub(super) fn parse_if(text: &str, may_verify: &dyn Fn(&Value) -> bool) -> Result<KeySet, KeySetError> {
         let set: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
             .map_err(|error| KeySetError::Unread(error.to_string()))?;
         let Some(listed) = set["keys"].as_array() else {
             return Err(KeySetError::Unread("it has no array named \"keys\"".to_owned()));
         };
-        let keys: Vec<Key> = listed.iter().filter_map(Key::parse).collect();
+        let keys: Vec<Key> = listed.iter().filter(|key| may_verify(key)).filter_map(Key::parse).collect();
         if keys.is_empty() { Err(KeySetError::Empty) } else { Ok(KeySet(keys)) }
     }
 
@@ -86,10 +94,6 @@ impl KeySet {
 impl Key {
     fn parse(key: &Value) -> Option<Key> {
         let text = |name: &str| key[name].as_str();
-        let may_verify = key["key_ops"].as_array().is_none_or(|all| all.iter().any(|op| op == "verify"));
-        if text("use") == Some("enc") || !may_verify {
-            return None;
-        }
         let curve = |algorithm, width: usize| {
             let mut point = vec![4];
             for coordinate in [number(text("x")?)?, number(text("y")?)?] {

@@ -1,12 +1,17 @@
 //! SASL/OAUTHBEARER (RFC 7628): the client presents a JWT from an identity provider, and the server validates
 //! it.
 
+#[cfg(feature = "tls")]
+mod assertion;
 mod jws;
 mod message;
 mod server;
+pub mod strimzi;
 mod token;
 mod unsecured;
 
+#[cfg(feature = "tls")]
+pub use assertion::Assertions;
 pub use jws::{KeySet, KeySetError, key_id};
 pub use message::{ACKNOWLEDGED, message};
 pub use server::{Server, Step};

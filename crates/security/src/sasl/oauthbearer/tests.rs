@@ -13,22 +13,22 @@ use serde_json::{Value, json};
 use super::*;
 use crate::jaas::{Entry, OAUTHBEARER_MODULE};
 
-const NOW_MS: i64 = 1_800_000_000_000;
-const NOW: i64 = NOW_MS / 1_000;
+pub(super) const NOW_MS: i64 = 1_800_000_000_000;
+pub(super) const NOW: i64 = NOW_MS / 1_000;
 
 fn part(value: &Value) -> String {
     URL_SAFE_NO_PAD.encode(value.to_string())
 }
 
 /// An issuer with one key.
-struct Issuer(EcdsaKeyPair);
+pub(super) struct Issuer(EcdsaKeyPair);
 
 impl Issuer {
-    fn new() -> Issuer {
+    pub(super) fn new() -> Issuer {
         Issuer(EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap())
     }
 
-    fn keys(&self, id: &str) -> KeySet {
+    pub(super) fn keys(&self, id: &str) -> KeySet {
         let point = self.0.public_key().as_ref();
         let at = |range: std::ops::Range<usize>| URL_SAFE_NO_PAD.encode(&point[range]);
         let own =
@@ -41,7 +41,7 @@ impl Issuer {
         KeySet::parse(&json!({"keys": [others[0], own, others[1]]}).to_string()).unwrap()
     }
 
-    fn token(&self, head: &Value, claims: &Value) -> String {
+    pub(super) fn token(&self, head: &Value, claims: &Value) -> String {
         let text = format!("{}.{}", part(head), part(claims));
         let signed = self.0.sign(&SystemRandom::new(), text.as_bytes()).unwrap();
         format!("{text}.{}", URL_SAFE_NO_PAD.encode(signed.as_ref()))
