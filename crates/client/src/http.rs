@@ -5,6 +5,7 @@
 //! body, because these may hold secrets.
 
 mod json;
+mod issuer;
 mod proxy;
 #[cfg(test)]
 mod tests;
@@ -58,6 +59,16 @@ pub struct HttpEndpoint {
     url: Url,
     client: Client,
     proxies: Arc<Proxies>,
+    behavior: Behavior,
+}
+
+/// The settings that only Strimzi's options change.
+#[derive(Clone, Copy)]
+struct Behavior {
+    connect_timeout: Option<Duration>,
+    timeout: Duration,
+    sends_accept: bool,
+    verifies_host: bool,
 }
 
 impl fmt::Debug for HttpEndpoint {
@@ -78,11 +89,26 @@ impl HttpEndpoint {
     }
 
     fn with_proxies(url: &str, get: Settings<'_>, proxies: Proxies) -> Result<HttpEndpoint, String> {
+        let behavior = Behavior {
+            connect_timeout: None,
+            timeout: REQUEST_TIMEOUT,
+            sends_accept: true,
+            verifies_host: true,
+        };
+        HttpEndpoint::with_behavior(url, get, proxies, behavior)
+    }
+
+    fn with_behavior(
+        url: &str,
+        get: Settings<'_>,
+        proxies: Proxies,
+        behavior: Behavior,
+    ) -> Result<HttpEndpoint, String> {
         let url = Url::parse(url.trim()).map_err(|error| format!("invalid URL: {error}"))?;
         check(&url)?;
         let settings = |key: &str| match key {
-            // The issuer vouches for clients, so its host name is always verified.
-            "ssl.endpoint.identification.algorithm" => Some("https".to_owned()),
+            // The issuer vouches for clients, so Kafka's key cannot turn off the verification of its host name.
+            "ssl.endpoint.identification.algorithm" => behavior.verifies_host.then(|| "https".to_owned()),
             _ => get(key),
         };
         let tls = match tls::client(&settings) {
@@ -94,7 +120,8 @@ impl HttpEndpoint {
         let proxies = Arc::new(proxies);
         let chooser = proxies.clone();
         let client = builder(tls).proxy(Proxy::custom(move |url| chooser.for_url(url).cloned()));
-        Ok(HttpEndpoint { url, client: client.build().map_err(causes)?, proxies })
+        let client = behavior.connect_timeout.into_iter().fold(client, ClientBuilder::connect_timeout);
+        Ok(HttpEndpoint { url, client: client.build().map_err(causes)?, proxies, behavior })
     }
 
     /// Sends a GET request and returns the body of the response.
@@ -163,9 +190,10 @@ impl HttpEndpoint {
         form: Option<&'a str>,
     ) -> Boxed<'a, Result<String, String>> {
         Box::pin(async move {
-            let outcome = timeout(REQUEST_TIMEOUT, self.follow(authorization, form)).await;
-            let outcome = outcome
-                .unwrap_or_else(|_| Err(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())));
+            let deadline = self.behavior.timeout;
+            let outcome = timeout(deadline, self.follow(authorization, form)).await;
+            let outcome =
+                outcome.unwrap_or_else(|_| Err(format!("no response within {} s", deadline.as_secs())));
             outcome.map_err(|why| match self.proxies.for_url(&self.url) {
                 Some(proxy) => format!("{self:?} (through the proxy {}): {why}", shown(proxy)),
                 None => format!("{self:?}: {why}"),
@@ -188,7 +216,10 @@ impl HttpEndpoint {
             if let Some(authorization) = authorization {
                 request = request.header(AUTHORIZATION, authorization);
             }
-            let response = request.header(ACCEPT, "application/json").send().await.map_err(causes)?;
+            if self.behavior.sends_accept {
+                request = request.header(ACCEPT, "application/json");
+            }
+            let response = request.send().await.map_err(causes)?;
             let status = response.status();
             if status.is_success() {
                 return text(response, MAX_RESPONSE_BYTES).await;
@@ -197,7 +228,7 @@ impl HttpEndpoint {
             let Some(location) = location.filter(|_| status.is_redirection()) else {
                 return Err(format!("the server responded with {status}"));
             };
-            url = redirect(&url, location, authorization.is_some())?;
+            url = redirect(&url, location, authorization.is_some() || form.is_some())?;
         }
         Err(format!("more than {MAX_REDIRECTS} redirects"))
     }

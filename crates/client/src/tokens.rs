@@ -1,55 +1,76 @@
 //! OAUTHBEARER tokens: fetched from a token endpoint, read from a file, given in the configuration, or
 //! generated unsigned for tests.
 
+mod request;
+mod strimzi;
+#[cfg(test)]
+mod tests;
+
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_records::clock::now_ms;
 use ottla_security::jaas::Entry;
-use ottla_security::sasl::oauthbearer;
+use ottla_security::sasl::oauthbearer::{self, strimzi::LOGIN_CLASS};
 use ottla_security::stores::Settings;
-use serde_json::Value;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
 
-use crate::http::HttpEndpoint;
+use request::TokenRequest;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The JAAS option that holds a fixed token.
 pub(crate) const GIVEN: &str = "accessToken";
 /// A token is refreshed after this fraction of its lifetime.
 const REFRESH_FRACTION: f64 = 0.8;
-/// The lifetime assumed for a token without `expires_in`.
-const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
+/// Up to this fraction of its lifetime, a token is still used if the issuer is slow or down.
+const USABLE_FRACTION: f64 = 0.98;
+/// How long an authentication waits for a new token while the previous one is usable. A voter connects within 2 s.
+const REFRESH_WAIT: Duration = Duration::from_millis(500);
 
-/// A token source and its cached token.
+/// A token source and the SASL extensions that accompany its tokens.
 pub(crate) struct Tokens {
     source: Source,
     extensions: Vec<(String, String)>,
-    cached: Mutex<Option<(String, Instant)>>,
 }
 
 enum Source {
     Unsigned(Entry),
     Given(String),
     File(String),
-    Issuer { site: HttpEndpoint, authorization: String, form: String },
+    Issuer(Arc<Issuer>),
+}
+
+/// A token endpoint and its last token.
+struct Issuer {
+    request: TokenRequest,
+    cached: Mutex<Option<Cached>>,
+    /// Held by the only request in flight.
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+struct Cached {
+    token: String,
+    fetched: Instant,
+    lifetime: Duration,
 }
 
 impl Tokens {
-    /// Reads the token source from the client configuration and the JAAS options.
+    /// Reads the token source from the client configuration and the JAAS options. It contacts no server.
     ///
     /// # Errors
     /// A message that names the missing or invalid setting and contains no secrets.
     pub(crate) fn load(entry: Entry, get: Settings<'_>) -> Result<Tokens, String> {
+        if get("sasl.login.callback.handler.class").is_some_and(|class| class == LOGIN_CLASS) {
+            let options = oauthbearer::strimzi::Options::read(Some(&entry), &mut std::env::vars_os());
+            return strimzi::load(&options.map_err(|error| error.to_string())?);
+        }
         let extensions = entry
             .options_with_prefix("extension_")
             .chain(entry.options_with_prefix("unsecuredLoginExtension_"));
         let extensions = extensions.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let setting = |key: &str, option: &str| {
-            let value = get(key).filter(|value| !value.is_empty());
-            value.or_else(|| entry.option(option).map(str::to_owned))
-        };
         let source = match get(ENDPOINT).filter(|url| !url.is_empty()) {
             None if let Some(token) = entry.option(GIVEN) => Source::Given(token.to_owned()),
             None if oauthbearer::unsecured(&entry, 0).is_some() => Source::Unsigned(entry),
@@ -59,148 +80,86 @@ impl Tokens {
                 ));
             }
             Some(url) if url.starts_with("file:") => Source::File(url),
-            Some(url) => {
-                let credential = |what: &str, option: &str| {
-                    let key = format!("sasl.oauthbearer.client.credentials.client.{what}");
-                    setting(&key, option)
-                        .ok_or_else(|| format!("{ENDPOINT} needs {key}, or {option} in sasl.jaas.config"))
-                };
-                let (id, secret) = (credential("id", "clientId")?, credential("secret", "clientSecret")?);
-                let encodes = get("sasl.oauthbearer.header.urlencode")
-                    .is_some_and(|value| value.eq_ignore_ascii_case("true"));
-                let (id, secret) = if encodes { (encoded(&id), encoded(&secret)) } else { (id, secret) };
-                let mut form = "grant_type=client_credentials".to_owned();
-                if let Some(scope) = setting("sasl.oauthbearer.scope", "scope") {
-                    form.push_str(&format!("&scope={}", encoded(&scope)));
-                }
-                let site = HttpEndpoint::new(&url, &|key| entry.option(key).map(str::to_owned));
-                let site = site.map_err(|why| format!("{ENDPOINT}: {why}"))?;
-                Source::Issuer { site, authorization: crate::security::basic(&id, &secret), form }
-            }
+            Some(url) => Source::of(TokenRequest::load(&url, &entry, get)?),
         };
-        Ok(Tokens { source, extensions, cached: Mutex::default() })
+        Ok(Tokens { source, extensions })
     }
 
     /// Builds the initial client response, refreshing the token if needed.
     pub(crate) async fn message(&self) -> io::Result<Vec<u8>> {
-        let mut cached = self.cached.lock().await;
-        let token = match &*cached {
-            Some((token, until)) if *until > Instant::now() => token.clone(),
-            _ => {
-                let (token, life) = self.fetch().await.map_err(io::Error::other)?;
-                *cached = Some((token.clone(), Instant::now() + life.mul_f64(REFRESH_FRACTION)));
-                token
+        let token = match &self.source {
+            Source::Unsigned(entry) => {
+                oauthbearer::unsecured(entry, now_ms()).map(|(token, _)| token).ok_or_else(|| {
+                    "failed to create an unsecured token from the options in sasl.jaas.config".into()
+                })
             }
+            Source::Given(token) => Ok(token.clone()),
+            // Another process refreshes the file, so it is read for every authentication.
+            Source::File(place) => read_secret(place),
+            Source::Issuer(issuer) => issuer.token().await,
         };
         let extensions = self.extensions.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        Ok(oauthbearer::message(&token, extensions))
+        Ok(oauthbearer::message(&token.map_err(io::Error::other)?, extensions))
     }
 
     /// Discards the cached token after the server has rejected it.
     pub(crate) async fn forget(&self) {
-        *self.cached.lock().await = None;
+        if let Source::Issuer(issuer) = &self.source {
+            *issuer.cached.lock() = None;
+        }
+    }
+}
+
+impl Source {
+    fn of(request: TokenRequest) -> Source {
+        Source::Issuer(Arc::new(Issuer { request, cached: Mutex::default(), turn: Arc::default() }))
+    }
+}
+
+impl Issuer {
+    /// Returns the cached token if less than `fraction` of its lifetime has passed.
+    fn younger_than(&self, fraction: f64) -> Option<String> {
+        let cached = self.cached.lock();
+        let cached = cached.as_ref().filter(|it| it.fetched.elapsed() < it.lifetime.mul_f64(fraction))?;
+        Some(cached.token.clone())
     }
 
-    async fn fetch(&self) -> Result<(String, Duration), String> {
-        match &self.source {
-            Source::Unsigned(entry) => {
-                let made = oauthbearer::unsecured(entry, now_ms());
-                let (token, ms) =
-                    made.ok_or("failed to create an unsecured token from the options in sasl.jaas.config")?;
-                Ok((token, Duration::from_millis(ms.max(0).unsigned_abs())))
-            }
-            Source::Given(token) => Ok((token.clone(), Duration::ZERO)),
-            // Another process refreshes the file, so it is read for every authentication.
-            Source::File(place) => {
-                let token = oauthbearer::read_file(place).map_err(|error| format!("{place}: {error}"))?;
-                let token = token.trim();
-                if token.is_empty() {
-                    Err(format!("{place} is empty"))
-                } else {
-                    Ok((token.to_owned(), Duration::ZERO))
+    async fn token(self: &Arc<Self>) -> Result<String, String> {
+        if let Some(token) = self.younger_than(REFRESH_FRACTION) {
+            return Ok(token);
+        }
+        let Some(usable) = self.younger_than(USABLE_FRACTION) else { return self.refresh().await };
+        Ok(timeout(REFRESH_WAIT, self.refresh()).await.ok().and_then(Result::ok).unwrap_or(usable))
+    }
+
+    /// The request outlives a caller that gives up. Otherwise an issuer that is slower than the connect timeout could never
+    /// deliver a token.
+    async fn refresh(self: &Arc<Self>) -> Result<String, String> {
+        let turn = self.turn.clone().lock_owned().await;
+        if let Some(token) = self.younger_than(REFRESH_FRACTION) {
+            return Ok(token);
+        }
+        let issuer = self.clone();
+        let fetch = tokio::spawn(async move {
+            let _turn = turn;
+            let (token, lifetime) = issuer.request.send().await.inspect_err(|why| {
+                if issuer.younger_than(USABLE_FRACTION).is_some() {
+                    warn!(
+                        "failed to refresh the OAuth token: {why}; using the previous one until it expires"
+                    );
                 }
-            }
-            Source::Issuer { site, authorization, form } => {
-                let response =
-                    site.post_form(authorization, form).await.map_err(|error| error.to_string())?;
-                parse_token_response(&response)
-                    .ok_or_else(|| format!("the response of {site:?} has no access_token"))
-            }
-        }
+            })?;
+            *issuer.cached.lock() = Some(Cached { token: token.clone(), fetched: Instant::now(), lifetime });
+            Ok(token)
+        });
+        fetch.await.unwrap_or_else(|_| Err("the token request was cancelled".to_owned()))
     }
 }
 
-/// Extracts the token and its lifetime from a token endpoint's response.
-fn parse_token_response(response: &str) -> Option<(String, Duration)> {
-    let response: Value = serde_json::from_str(response).ok()?;
-    let token = response["access_token"].as_str().map(str::trim).filter(|token| !token.is_empty())?;
-    let seconds = &response["expires_in"];
-    let seconds = seconds.as_f64().or_else(|| seconds.as_str()?.parse().ok());
-    let life = seconds
-        .filter(|seconds| (0.0..1e9).contains(seconds))
-        .map_or(DEFAULT_LIFETIME, Duration::from_secs_f64);
-    Some((token.to_owned(), life))
-}
-
-/// Encodes `text` as `application/x-www-form-urlencoded`.
-fn encoded(text: &str) -> String {
-    let mut out = String::new();
-    for byte in text.bytes() {
-        match byte {
-            b' ' => out.push('+'),
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'*' => out.push(byte.into()),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ottla_security::jaas::OAUTHBEARER_MODULE;
-
-    fn tokens(options: &str, keys: &[(&str, &str)]) -> Result<Tokens, String> {
-        let entry = Entry::parse(&format!("{OAUTHBEARER_MODULE} required {options};")).expect("an entry");
-        Tokens::load(entry, &|key| Some(keys.iter().find(|(known, _)| *known == key)?.1.to_owned()))
-    }
-
-    #[test]
-    fn errors_name_the_missing_setting() {
-        let error_of =
-            |options: &str, keys: &[(&str, &str)]| tokens(options, keys).map(|_| ()).expect_err("refused");
-        assert!(error_of("", &[]).contains(ENDPOINT));
-        let issuer = (ENDPOINT, "http://localhost:1/token");
-        let text = error_of("clientId=\"me\"", &[issuer]);
-        assert!(text.contains("client.secret, or clientSecret"), "{text}");
-        assert!(tokens("clientId=\"me\" clientSecret=\"s\"", &[issuer]).is_ok());
-        assert!(
-            error_of("clientId=\"me\" clientSecret=\"s\"", &[(ENDPOINT, "ftp://x")]).contains("not an http")
-        );
-    }
-
-    #[test]
-    fn answers_of_issuers() {
-        assert_eq!(
-            parse_token_response("{\"access_token\":\"a.b.c\",\"expires_in\":300}"),
-            Some(("a.b.c".into(), Duration::from_secs(300)))
-        );
-        assert_eq!(
-            parse_token_response("{\"access_token\":\"a\",\"expires_in\":\"60\"}"),
-            Some(("a".into(), Duration::from_secs(60)))
-        );
-        assert_eq!(parse_token_response("{\"access_token\":\"a\"}"), Some(("a".into(), DEFAULT_LIFETIME)));
-        for none in ["", "[]", "{}", "{\"access_token\":\"\"}", "{\"access_token\":1}"] {
-            assert_eq!(parse_token_response(none), None, "{none}");
-        }
-        assert_eq!(encoded("a b/ä"), "a+b%2F%C3%A4");
-    }
-
-    #[tokio::test]
-    async fn a_file_is_read_for_every_login() {
-        let place = format!("file://{}/Cargo.toml", env!("CARGO_MANIFEST_DIR"));
-        let message = tokens("", &[(ENDPOINT, &place)]).expect("tokens").message().await.expect("a message");
-        assert!(message.starts_with(b"n,,\x01auth=Bearer [package]"));
-        assert!(tokens("", &[(ENDPOINT, "file:///none")]).expect("tokens").message().await.is_err());
+/// Reads a token or an assertion from a file.
+fn read_secret(place: &str) -> Result<String, String> {
+    match oauthbearer::read_file(place).map_err(|error| format!("{place}: {error}"))?.trim() {
+        "" => Err(format!("{place} is empty")),
+        secret => Ok(secret.to_owned()),
     }
 }

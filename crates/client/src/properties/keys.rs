@@ -53,7 +53,8 @@ const fn key(name: &'static str, roles: u8, kind: Kind, default: &'static str) -
 }
 
 /// Prefixes of security and plugin keys, which are accepted without validation.
-pub(super) const PREFIXES: &[&str] = &["ssl.", "sasl.", "security.", "metrics.context.", "config.providers"];
+pub(super) const PREFIXES: &[&str] =
+    &["ssl.", "ottla.ssl.", "sasl.", "security.", "metrics.context.", "config.providers"];
 
 /// Looks up a key's definition.
 pub(super) fn find(name: &str) -> Option<&'static Key> {
