@@ -12,6 +12,7 @@ use ottla_config::properties::Properties;
 use ottla_config::settings::Settings;
 use ottla_config::value::split_list;
 use ottla_config::{Loaded, NodeConfig, OWN_ADDRESS, Problem, Problems, text};
+use ottla_security::tls::check_revocation_properties;
 
 use crate::runtime::elsewhere::{self, ProcessEnvironment};
 
@@ -93,6 +94,9 @@ pub fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded
     Ok(loaded.map(resolve_latin1_directories).map(|mut loaded| {
         // A server must not start without its JAAS file; `kafka-storage` does not need it.
         loaded.unserved.extend(jaas_error.take().map(Problem::new));
+        let revocation =
+            check_revocation_properties(&elsewhere::system_properties(), loaded.config.checks_revocation());
+        loaded.unserved.extend(revocation.err().map(|error| Problem::new(error.to_string())));
         let warnings = ambiguous_secrets(loaded.config.settings(), &bytes);
         loaded.warnings.extend(warnings);
         loaded.config = loaded.config.with_provider_environment(Arc::new(ProcessEnvironment));

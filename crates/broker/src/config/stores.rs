@@ -10,7 +10,7 @@ use tracing::info;
 
 use super::connections;
 use super::dynamic::DynamicConfig;
-use crate::security::{ListenerSecurity, key_stores};
+use crate::security::{ListenerSecurity, key_stores, revocation};
 
 /// How often the files are checked for changes.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -33,13 +33,15 @@ fn written(config: &NodeConfig, secured: &Listeners) -> Vec<StoreFileVersions> {
         .collect()
 }
 
-/// Reloads the stores once their files have changed and then stayed the same for one period.
+/// Reloads the stores once their files have changed and then stayed the same for one period. CRLs are reloaded at
+/// once, even if the stores cannot be.
 pub(crate) async fn watch(config: Arc<DynamicConfig>, secured: Vec<Arc<ListenerSecurity>>) {
     let mut used = written(&config.current(), &secured);
     let mut seen = used.clone();
     let mut retry_in = None;
     while !used.is_empty() {
         tokio::time::sleep(PERIOD).await;
+        revocation::reload().await;
         let now = written(&config.current(), &secured);
         retry_in = retry_in.map(|periods: u32| periods.saturating_sub(1));
         if now == seen && (now != used || retry_in == Some(0)) {

@@ -1,9 +1,11 @@
 //! Automatic topic creation (`auto.create.topics.enable`, Kafka's `AutoTopicCreationManager`).
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::NodeConfig;
+use ottla_metadata::Decision;
 use ottla_metadata::decide::CreateContext;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -73,8 +75,47 @@ impl ControllerHost {
         &self,
         topics: Vec<CreatableTopic>,
     ) -> Result<CreateTopicsResponse, Unavailable> {
+        // The controller derives the principal from the node's token, so the node cannot name it in an Envelope.
+        let config = self.replicas.config();
+        let mechanism = config.settings().text("sasl.mechanism.controller.protocol");
+        if config.listeners.controller_protocol.uses_sasl()
+            && mechanism.is_some_and(|name| name == "OAUTHBEARER")
+        {
+            return self.create_topics_directly(topics).await;
+        }
         let own = Client::own(self.replicas.dynamic_config().outbound().own.clone());
         self.create_topics_for(&own, topics).await
+    }
+
+    /// Creates topics as the principal of this node's connection to the active controller, without an Envelope.
+    async fn create_topics_directly(
+        &self,
+        topics: Vec<CreatableTopic>,
+    ) -> Result<CreateTopicsResponse, Unavailable> {
+        let timeout = self.creation_timeout();
+        let request =
+            CreateTopicsRequest { topics, timeout_ms: timeout.as_millis() as i32, validate_only: false };
+        let request = Arc::new(request);
+        let here = |left: Duration| {
+            let request = request.clone();
+            self.execute(left.as_millis() as i32, move |cx| decide_creation(&request, cx))
+        };
+        let there = |left: Duration| {
+            let (channel, request, mut attempt) =
+                (self.channel.clone(), request.clone(), self.channel.attempts(left));
+            attempt.begin();
+            self.channel.run(async move {
+                let response = attempt.call(&channel, &*request, CreateTopicsRequest::MAX_VERSION).await;
+                let has_moved = |response: &CreateTopicsResponse| {
+                    response.topics.iter().any(|topic| topic.error_code == ErrorCode::NotController.code())
+                };
+                let response = response
+                    .and_then(|it| if has_moved(&it) { Err(Unavailable::NotController) } else { Ok(it) });
+                channel.record_attempt(response.is_ok());
+                response
+            })
+        };
+        self.channel.with_active_controller(timeout, here, there).await
     }
 
     /// Returns the timeout for auto-creating topics.
@@ -93,14 +134,17 @@ impl ControllerHost {
         let timeout = self.creation_timeout();
         let timeout_ms = timeout.as_millis() as i32;
         let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
-        let decide = |request: &CreateTopicsRequest, cx: &mut ControllerContext<'_>| {
-            let mut context =
-                CreateContext { access: &|_, _| true, forwarded: true, random: &mut *cx.random };
-            cx.controller.view().create_topics(request, &mut context)
-        };
         let request = (request, CreateTopicsRequest::MAX_VERSION);
-        self.decide_or_forward(request, client, timeout, decide).await
+        self.decide_or_forward(request, client, timeout, decide_creation).await
     }
+}
+
+fn decide_creation(
+    request: &CreateTopicsRequest,
+    cx: &mut ControllerContext<'_>,
+) -> Decision<CreateTopicsResponse> {
+    let mut context = CreateContext { access: &|_, _| true, forwarded: true, random: &mut *cx.random };
+    cx.controller.view().create_topics(request, &mut context)
 }
 
 /// Waits until this node's metadata image contains all of these topics, or `timeout` expires.

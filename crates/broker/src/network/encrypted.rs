@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::ServerConnection;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::server::TlsStream;
 
 use crate::reply::outbox::{Outbox, SendError};
@@ -59,6 +60,11 @@ impl From<TlsStream<TcpStream>> for Encrypted {
 }
 
 impl Encrypted {
+    /// Returns the certificates that the client has presented.
+    pub(crate) fn peer_certificates(&self) -> Option<&[CertificateDer<'static>]> {
+        self.session.peer_certificates()
+    }
+
     pub(crate) fn limit_chunks(&mut self, bytes: usize) {
         self.chunk_bytes = (bytes - bytes % RECORD_BYTES).clamp(RECORD_BYTES, CHUNK_BYTES);
     }

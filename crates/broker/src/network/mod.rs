@@ -9,6 +9,7 @@ mod inbox;
 pub(crate) mod listen;
 mod request_log;
 mod request_timer;
+mod revoked;
 mod schema_walk;
 pub(crate) mod threads;
 mod transport;
@@ -17,8 +18,8 @@ use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_event_loop::EventLoop;
@@ -35,6 +36,7 @@ use crate::network::connection::Connection;
 use crate::request::RequestContext;
 use crate::request::thread::NetThread;
 use crate::security::ListenerSecurity;
+use crate::security::revocation::ClientCertificates;
 use transport::Transport;
 
 /// While other connections wait for request memory, one that has some must receive a share of its request in this time.
@@ -51,6 +53,8 @@ pub(crate) struct ConnectionHandle {
     active_ms: AtomicI64,
     /// The request for which the connection has reserved memory.
     receiving: Mutex<Option<Receiving>>,
+    /// Set if the listener checks them against CRLs.
+    certificates: OnceLock<Box<ClientCertificates>>,
     close: Notify,
 }
 
@@ -130,6 +134,7 @@ impl Connections {
         event_loop.spawn_endless(connections.clone().close_idle());
         event_loop.spawn_endless(connections.clone().close_surplus());
         event_loop.spawn_endless(connections.clone().close_stalled());
+        event_loop.spawn_endless(connections.clone().close_revoked());
         event_loop.spawn_endless(connections.clone().close_when_isolated());
         connections
     }
@@ -155,6 +160,7 @@ impl Connections {
             listener_name,
             active_ms,
             receiving: Mutex::default(),
+            certificates: OnceLock::new(),
             close: Notify::new(),
         });
         let entry = Entry { connections: self.clone(), number: self.last.fetch_add(1, Ordering::Relaxed) };
@@ -165,12 +171,15 @@ impl Connections {
                 Ok(stream) => stream,
                 Err(error) => return debug!(%error, "failed to set up an accepted connection"),
             };
-            let established = match security {
+            let established = match &security {
                 None => Some((Transport::Plain(stream), context, Vec::new())),
                 // Boxed, so that the handshake state is freed once the client is authenticated.
-                Some(security) => Box::pin(handshake::establish(&thread, stream, &security, context)).await,
+                Some(security) => Box::pin(handshake::establish(&thread, stream, security, context)).await,
             };
             let Some((mut stream, context, ahead)) = established else { return };
+            if !open.watch_certificates(&thread, security.as_ref(), &stream) {
+                return;
+            }
             stream.limit_buffering(unsent_bytes);
             Connection::new(thread, open, stream, context, ahead).serve().await;
         };

@@ -27,6 +27,7 @@ use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::session::Session;
 use crate::request::thread::NetThread;
 use crate::security::opa::OpaRequest;
+use crate::security::issuer::ForwardedToken;
 use crate::security::principal::{anonymous, java_address, named};
 use crate::services::Services;
 use crate::share::ShareConnection;
@@ -47,6 +48,8 @@ pub(crate) struct RequestContext {
     pub(crate) forwarded: bool,
     /// The SASL session, if the listener uses SASL.
     pub(crate) session: Option<Session>,
+    /// The token of the last authentication, if the listener forwards it with the principal.
+    pub(crate) forwarded_token: Mutex<Option<ForwardedToken>>,
     /// The fetch session of a follower on this connection.
     pub(crate) replica_session: FetchSessionCache,
     /// Whether the last Fetch came from a follower.
@@ -78,6 +81,7 @@ impl RequestContext {
             listener,
             forwarded: false,
             session: None,
+            forwarded_token: Mutex::default(),
             replica_session: FetchSessionCache::for_follower(),
             is_follower: AtomicBool::new(false),
             last_session: LastSession::default(),
@@ -103,6 +107,7 @@ impl RequestContext {
             principal: named(principal),
             forwarded: self.forwarded,
             session,
+            forwarded_token: Mutex::new(self.forwarded_token.lock().clone()),
             heartbeat_token: self.heartbeat_token.clone(),
             telemetry: self.telemetry.known(),
             ..RequestContext::new(self.address, &self.listener_name, self.listener)
@@ -132,7 +137,8 @@ impl RequestContext {
 
     /// Returns the client's address and principal for an Envelope.
     pub(crate) fn client(&self) -> Client {
-        Client { address: self.address.ip(), principal: self.principal.clone() }
+        let token = self.forwarded_token.lock().clone();
+        Client { address: self.address.ip(), principal: self.principal.clone(), token }
     }
 
     /// Returns the client host in the format of Kafka's group descriptions.

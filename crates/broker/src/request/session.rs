@@ -1,5 +1,6 @@
 //! The SASL session of a connection: expiry and re-authentication (KIP-368, `connections.max.reauth.ms`).
 
+use std::cell::Cell;
 use std::sync::{Arc, LazyLock};
 
 use ottla_metadata::Image;
@@ -15,6 +16,7 @@ use uuid::Uuid;
 
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::{Call, RequestContext};
+use crate::security::issuer::ForwardedToken;
 use crate::security::tokens::DelegationTokens;
 use crate::security::{ListenerSecurity, Sasl};
 use crate::services::Services;
@@ -155,6 +157,8 @@ struct Credentials<'a> {
     image: Arc<Image>,
     tokens: Option<&'a DelegationTokens>,
     now_ms: i64,
+    /// Set if an OAUTHBEARER token was verified that is forwarded with the principal.
+    forwarded: Cell<Option<ForwardedToken>>,
 }
 
 impl Users for Credentials<'_> {
@@ -178,7 +182,10 @@ impl Users for Credentials<'_> {
             scope: None,
             unknown_key: false,
         };
-        self.sasl.bearer.as_ref().ok_or_else(none)?.verify(token, now_ms)
+        let (identity, forwarded) =
+            self.sasl.bearer.as_ref().ok_or_else(none)?.authenticate(token, now_ms)?;
+        self.forwarded.set(forwarded);
+        Ok(identity)
     }
 }
 
@@ -197,7 +204,7 @@ pub(crate) fn sasl_step(
 ) -> SaslStep {
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
-    let users = Credentials { sasl, image, tokens, now_ms };
+    let users = Credentials { sasl, image, tokens, now_ms, forwarded: Cell::default() };
     let at = SaslServerContext {
         mechanisms: &sasl.mechanisms,
         users: &users,
@@ -207,6 +214,9 @@ pub(crate) fn sasl_step(
     };
     let is_logged = login.pending_failure().is_some();
     let reaction = login.receive(frame, at);
+    if matches!(reaction, SaslStep::Welcome { .. }) {
+        *peer.forwarded_token.lock() = users.forwarded.take();
+    }
     let why = match &reaction {
         SaslStep::Refused { why, .. } => Some(why.as_str()),
         _ => login.pending_failure(),

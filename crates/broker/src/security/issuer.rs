@@ -2,12 +2,15 @@
 //! keys, every token is rejected.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_client::HttpEndpoint;
 use ottla_security::jaas::Entry;
 use ottla_security::sasl::Identity;
-use ottla_security::sasl::oauthbearer::{JwtValidator, TokenError, UnsecuredJwtValidator, key_id};
+use ottla_security::sasl::oauthbearer::{JwtValidator, TokenError, UnsecuredJwtValidator, key_id, strimzi};
+use uuid::Uuid;
 
 use super::ListenerConfig;
 use super::jwks::{KeyCache, Schedule, Source};
@@ -26,14 +29,36 @@ pub(crate) enum Bearer {
 
 /// The required claims of an issuer's tokens, and its keys.
 pub(crate) struct Issuer {
-    rules: JwtValidator,
+    rules: Rules,
     cache: KeyCache,
+}
+
+enum Rules {
+    Kafka(JwtValidator),
+    Strimzi {
+        validator: Arc<strimzi::Validator>,
+        /// Whether the listener has Strimzi's principal builder, which forwards the token with the principal.
+        forwards_token: bool,
+    },
+}
+
+/// The JSON that Strimzi's principal builder adds to a forwarded principal. It has the client's token, so `Debug` hides it.
+#[derive(Clone, PartialEq)]
+pub(crate) struct ForwardedToken(pub(crate) Bytes);
+
+impl std::fmt::Debug for ForwardedToken {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("[hidden]")
+    }
 }
 
 impl ListenerConfig<'_> {
     /// Builds the token verifier from the listener's settings. `entry` is its JAAS login module entry.
     pub(super) fn bearer(&self, entry: Option<&Entry>) -> Result<Bearer, StartError> {
         let text = |key: &str| self.oauthbearer_value(key).filter(|value| !value.is_empty());
+        if text(HANDLER).is_some_and(|class| class == strimzi::VALIDATOR_CLASS) {
+            return self.strimzi_bearer(entry);
+        }
         let Some(url) = text(URL) else {
             let handler = self.listener_value(&format!("oauthbearer.{HANDLER}")).unwrap_or_default().trim();
             if !handler.is_empty() && !handler.contains("Unsecured") {
@@ -64,6 +89,7 @@ impl ListenerConfig<'_> {
             refresh: interval("refresh"),
             backoff: interval("retry.backoff"),
             max_backoff: interval("retry.backoff.max"),
+            ..Schedule::default()
         };
         let source = if url.starts_with("file:") {
             Source::File(url.clone())
@@ -74,7 +100,29 @@ impl ListenerConfig<'_> {
             )
         };
         let cache = KeyCache::new(url, source, schedule).map_err(|why| self.invalid(URL, why))?;
-        Ok(Bearer::Signed(Box::new(Issuer { rules, cache })))
+        Ok(Bearer::Signed(Box::new(Issuer { rules: Rules::Kafka(rules), cache })))
+    }
+
+    /// Builds the verifier of Strimzi's handler from its `oauth.*` options.
+    fn strimzi_bearer(&self, entry: Option<&Entry>) -> Result<Bearer, StartError> {
+        const JWKS: &str = "oauth.jwks.endpoint.uri";
+        let invalid = |error| self.invalid("oauthbearer.sasl.jaas.config", error);
+        let options = strimzi::Options::read(entry, &mut std::env::vars_os()).map_err(invalid)?;
+        let validator = Arc::new(strimzi::Validator::new(&options).map_err(invalid)?);
+        let url = validator.jwks_uri.clone();
+        let endpoint = HttpEndpoint::of_strimzi(&url, &options).map_err(|error| self.invalid(JWKS, error))?;
+        let schedule = Schedule {
+            refresh: validator.refresh,
+            backoff: validator.min_pause.max(Schedule::default().backoff),
+            max_backoff: validator.min_pause.max(Schedule::default().max_backoff),
+            demand: validator.min_pause,
+            expiry: Some(validator.expiry),
+        };
+        let cache = KeyCache::new(url, Source::Strimzi(endpoint, validator.clone()), schedule);
+        let cache = cache.map_err(|why| self.invalid(JWKS, why))?;
+        let builder = self.text("principal.builder.class");
+        let forwards_token = builder.is_some_and(|class| class == strimzi::PRINCIPAL_BUILDER_CLASS);
+        Ok(Bearer::Signed(Box::new(Issuer { rules: Rules::Strimzi { validator, forwards_token }, cache })))
     }
 }
 
@@ -97,8 +145,17 @@ impl Bearer {
 
     /// Verifies a token and returns the identity that it asserts.
     pub(crate) fn verify(&self, token: &str, now_ms: i64) -> Result<Identity, TokenError> {
+        self.authenticate(token, now_ms).map(|(identity, _)| identity)
+    }
+
+    /// Like [`Bearer::verify`], and also returns what must be forwarded with the principal.
+    pub(crate) fn authenticate(
+        &self,
+        token: &str,
+        now_ms: i64,
+    ) -> Result<(Identity, Option<ForwardedToken>), TokenError> {
         let issuer = match self {
-            Bearer::Unsigned(rules) => return rules.verify(token, now_ms),
+            Bearer::Unsigned(rules) => return Ok((rules.verify(token, now_ms)?, None)),
             Bearer::Signed(issuer) => issuer,
         };
         let keys = issuer.cache.keys();
@@ -106,6 +163,15 @@ impl Bearer {
             let why = "cannot verify the token: the issuer's JWKS could not be loaded".to_owned();
             return Err(TokenError { why, scope: None, unknown_key: true });
         }
-        issuer.rules.verify(token, &keys, now_ms)
+        match &issuer.rules {
+            Rules::Kafka(rules) => Ok((rules.verify(token, &keys, now_ms)?, None)),
+            Rules::Strimzi { validator, forwards_token } => {
+                let token = validator.verify(token, &keys, now_ms)?;
+                let session_id = || (Uuid::new_v4().as_fields().0 >> 1).cast_signed();
+                let forwarded =
+                    forwards_token.then(|| ForwardedToken(token.principal_data(session_id()).into()));
+                Ok((token.identity, forwarded))
+            }
+        }
     }
 }

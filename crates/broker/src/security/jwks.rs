@@ -1,7 +1,7 @@
 //! The cached keys of a token issuer, and the thread that refreshes them (Kafka's `RefreshingHttpsJwks`).
 //!
 //! Keys from a URL are fetched at startup, after every refresh interval, and when a token names an unknown key. A token with
-//! a cached key never waits for the issuer, and a failed fetch keeps the cache. A file is read again for every authentication,
+//! a cached key never waits for the issuer, and a failed fetch keeps the cache, up to Strimzi's expiry. A file is read again for every authentication,
 //! so a key that is removed from it is invalid immediately.
 
 use std::io;
@@ -10,14 +10,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_client::HttpEndpoint;
-use ottla_security::sasl::oauthbearer::{KeySet, KeySetError, read_file};
+use ottla_security::sasl::oauthbearer::{KeySet, KeySetError, read_file, strimzi};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-/// Tokens with unknown keys cause at most one request to the issuer in this time.
-const DEMAND_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an authentication waits for a key that is not cached.
 const UNKNOWN_KEY_WAIT: Duration = Duration::from_secs(10);
 /// How long an authentication with a cached key waits for the file to be read again.
@@ -30,14 +28,27 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 pub(super) enum Source {
     File(String),
     Http(HttpEndpoint),
+    /// A URL, with Strimzi's credentials and its choice of keys.
+    Strimzi(HttpEndpoint, Arc<strimzi::Validator>),
 }
 
-/// The intervals of `sasl.oauthbearer.jwks.endpoint.*`.
+/// The intervals of `sasl.oauthbearer.jwks.endpoint.*`, or of Strimzi's `oauth.jwks.*`.
 #[derive(Clone, Copy)]
 pub(super) struct Schedule {
     pub(super) refresh: Duration,
     pub(super) backoff: Duration,
     pub(super) max_backoff: Duration,
+    /// Tokens with unknown keys cause at most one request to the issuer in this time.
+    pub(super) demand: Duration,
+    /// Keys that could not be refreshed for this long are invalid.
+    pub(super) expiry: Option<Duration>,
+}
+
+impl Default for Schedule {
+    fn default() -> Schedule {
+        let [refresh, max_backoff, demand] = [3_600, 10, 5].map(Duration::from_secs);
+        Schedule { refresh, backoff: MIN_PAUSE, max_backoff, demand, expiry: None }
+    }
 }
 
 /// The keys of one issuer. They are refreshed from [`KeyCache::start`] until this value is dropped.
@@ -52,6 +63,8 @@ struct Shared {
     source: Source,
     schedule: Schedule,
     keys: ArcSwap<KeySet>,
+    /// When the keys were last loaded.
+    loaded: Mutex<Instant>,
     /// Fetches are numbered from 1.
     fetches: Mutex<Fetches>,
     /// The number of the last fetch that has ended.
@@ -71,12 +84,13 @@ impl KeyCache {
     pub(super) fn new(url: String, source: Source, schedule: Schedule) -> Result<KeyCache, String> {
         let keys = match &source {
             Source::File(place) => from_file(place)?,
-            Source::Http(_) => KeySet::default(),
+            Source::Http(_) | Source::Strimzi(..) => KeySet::default(),
         };
         let shared = Shared {
             source,
             schedule,
             keys: ArcSwap::from_pointee(keys),
+            loaded: Mutex::new(Instant::now()),
             fetches: Mutex::default(),
             finished: watch::Sender::new(0),
             wake: Notify::new(),
@@ -88,6 +102,7 @@ impl KeyCache {
     pub(super) fn start(&mut self, previous: Option<&KeyCache>) -> io::Result<()> {
         if let Some(previous) = previous.filter(|previous| previous.url == self.url && self.keys().is_empty())
         {
+            *self.shared.loaded.lock() = *previous.shared.loaded.lock();
             self.shared.keys.store(previous.keys());
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
@@ -107,9 +122,14 @@ impl KeyCache {
         Ok(())
     }
 
-    /// The cached keys; empty while none could be fetched.
+    /// The cached keys; empty while none could be fetched, and once they have expired.
     pub(super) fn keys(&self) -> Arc<KeySet> {
-        self.shared.keys.load_full()
+        let has_expired = |expiry| self.shared.loaded.lock().elapsed() >= expiry;
+        if self.shared.schedule.expiry.is_some_and(has_expired) {
+            Arc::default()
+        } else {
+            self.shared.keys.load_full()
+        }
     }
 
     /// Waits, for a limited time, until the cache is fresh enough to verify a token with the key id `id`.
@@ -124,7 +144,7 @@ impl KeyCache {
             (true, true) => FILE_WAIT,
             (false, _) => UNKNOWN_KEY_WAIT,
         };
-        let fetch = self.shared.demand(if is_file { Duration::ZERO } else { DEMAND_INTERVAL });
+        let fetch = self.shared.demand(if is_file { Duration::ZERO } else { self.shared.schedule.demand });
         let mut finished = self.shared.finished.subscribe();
         _ = timeout(limit, finished.wait_for(|last| *last >= fetch || (!is_file && has_key()))).await;
     }
@@ -144,7 +164,7 @@ impl Shared {
     }
 
     async fn refresh_forever(&self) {
-        let Schedule { refresh, backoff, max_backoff } = self.schedule;
+        let Schedule { refresh, backoff, max_backoff, .. } = self.schedule;
         let (mut failures, mut last_error) = (0_u32, None);
         loop {
             let fetch = {
@@ -180,19 +200,37 @@ impl Shared {
             self.keys.store(Arc::default());
             format!("{why}; all tokens are rejected until that is fixed")
         };
-        let keep = |why: String| format!("{why}; retrying, and cached keys stay valid");
+        let limit = if self.schedule.expiry.is_some() { " for oauth.jwks.expiry.seconds" } else { "" };
+        let keep = |why: String| format!("{why}; retrying, and cached keys stay valid{limit}");
+        let judge = |endpoint: &HttpEndpoint, error: KeySetError| match error {
+            // The issuer has withdrawn its last key.
+            KeySetError::Empty => revoke(format!("{endpoint:?}: {error}")),
+            KeySetError::Unread(_) => keep(format!("{endpoint:?}: {error}")),
+        };
         let keys = match &self.source {
             Source::File(place) => from_file(place).map_err(revoke)?,
             Source::Http(endpoint) => {
-                match KeySet::parse(&endpoint.fetch().await.map_err(|error| keep(error.to_string()))?) {
-                    Ok(keys) => keys,
-                    // The issuer has withdrawn its last key.
-                    Err(error @ KeySetError::Empty) => return Err(revoke(format!("{endpoint:?}: {error}"))),
-                    Err(error) => return Err(keep(format!("{endpoint:?}: {error}"))),
-                }
+                let text = endpoint.fetch().await.map_err(|error| keep(error.to_string()))?;
+                KeySet::parse(&text).map_err(|error| judge(endpoint, error))?
+            }
+            Source::Strimzi(endpoint, validator) => {
+                let text = match validator.authorization().map_err(|error| keep(error.to_string()))? {
+                    Some(authorization) => endpoint.fetch_authorized(&authorization).await,
+                    None => endpoint.fetch().await,
+                };
+                validator.parse_keys(&text.map_err(|error| keep(error.to_string()))?).map_err(|error| {
+                    match error {
+                        KeySetError::Empty => {
+                            let hint = "keys without \"use\": \"sig\" need oauth.jwks.ignore.key.use=true";
+                            revoke(format!("{endpoint:?}: {error} ({hint})"))
+                        }
+                        KeySetError::Unread(_) => judge(endpoint, error),
+                    }
+                })?
             }
         };
         self.keys.store(Arc::new(keys));
+        *self.loaded.lock() = Instant::now();
         Ok(())
     }
 }
@@ -222,7 +260,7 @@ mod tests {
     fn started(url: &str, refresh: Duration, previous: Option<&KeyCache>) -> KeyCache {
         let source =
             HttpEndpoint::new(url, &|_| None).map_or_else(|_| Source::File(url.to_owned()), Source::Http);
-        let schedule = Schedule { refresh, backoff: MIN_PAUSE, max_backoff: MIN_PAUSE };
+        let schedule = Schedule { refresh, max_backoff: MIN_PAUSE, ..Schedule::default() };
         let mut cache = KeyCache::new(url.to_owned(), source, schedule).unwrap();
         cache.start(previous).unwrap();
         cache
@@ -278,6 +316,16 @@ mod tests {
         assert!(!is_ready(&second, "unknown"));
         assert!(is_ready(&second, "a") && second.keys().has("a"));
         assert!(started(&format!("{url}/other"), HOUR, Some(&first)).keys().is_empty());
+    }
+
+    #[test]
+    fn keys_expire_if_they_cannot_be_refreshed() {
+        let place = format!("{}/../security/tests/stores/issuer.jwks", env!("CARGO_MANIFEST_DIR"));
+        let is_empty = |expiry| {
+            let schedule = Schedule { expiry, ..Schedule::default() };
+            KeyCache::new(place.clone(), Source::File(place.clone()), schedule).unwrap().keys().is_empty()
+        };
+        assert_eq!([None, Some(HOUR), Some(Duration::ZERO)].map(is_empty), [false, false, true]);
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@ pub(crate) mod plugin_clients;
 pub(crate) mod opa;
 pub(crate) mod principal;
 pub(crate) mod provided;
+pub(crate) mod revocation;
 pub(crate) mod tokens;
 
 use std::collections::HashMap;
@@ -94,15 +95,11 @@ pub(crate) fn outgoing(
             warn!("{mechanism_key}: {why}");
         }
     }
-    if protocol.uses_sasl() && mechanism == Mechanism::OAuthBearer.name() && mechanism_key == TO_CONTROLLERS {
-        return Err(keys.invalid(
-            mechanism_key,
-            "OAUTHBEARER is not supported for connections to controllers; use PLAIN or certificates",
-        ));
-    }
     let jaas = format!("{}.sasl.jaas.config", mechanism.to_lowercase());
     let get = |key: &str| match key {
-        _ if key.starts_with("sasl.oauthbearer.") => keys.oauthbearer_value(key),
+        _ if key.starts_with("sasl.oauthbearer.") || key == "sasl.login.callback.handler.class" => {
+            keys.oauthbearer_value(key)
+        }
         "sasl.mechanism" => Some(mechanism.clone()),
         "sasl.jaas.config" => keys.listener_value(&jaas).map(str::to_owned),
         other => keys.text(other),

@@ -72,6 +72,60 @@ fn secured_listeners_are_read() {
 }
 
 #[test]
+fn strimzis_handler_never_falls_back_to_unsigned_tokens() {
+    use ottla_security::sasl::oauthbearer::strimzi::VALIDATOR_CLASS;
+
+    let strimzi = |prefix: &str, options: &str| {
+        let lines = format!(
+            "sasl.enabled.mechanisms=OAUTHBEARER\n{prefix}sasl.server.callback.handler.class={VALIDATOR_CLASS}\n\
+             listener.name.ext.oauthbearer.sasl.jaas.config={OAUTHBEARER_MODULE} required {options};\n"
+        );
+        security("SASL_PLAINTEXT", &lines).err().expect("the configuration is rejected")
+    };
+    for prefix in ["listener.name.ext.oauthbearer.", "listener.name.ext.", ""] {
+        let text = strimzi(prefix, "unsecuredLoginStringClaim_sub=a");
+        assert!(
+            text.contains("listener EXT") && text.contains("oauth.jwks.endpoint.uri is not set"),
+            "{text}"
+        );
+    }
+    let text = strimzi("", "oauth.jwks.endpoint.uri=\"file:///keys\" oauth.check.issuer=false");
+    assert!(text.contains("not an http"), "{text}");
+}
+
+#[test]
+fn a_crl_file_is_read_at_startup() {
+    let text = security(
+        "SSL",
+        "ssl.keystore.location=$/java.p12\nssl.keystore.password=store-secret\nssl.client.auth=required\n\
+         ssl.truststore.location=$/trust.jks\nlistener.name.ext.ottla.ssl.crl.location=$/ca.pem\n",
+    );
+    let text = text.err().expect("the configuration is rejected");
+    assert!(text.contains("ottla.ssl.crl.location") && text.contains("no complete CRL"), "{text}");
+}
+
+#[test]
+fn connections_to_controllers_use_the_listeners_login_handler() {
+    use ottla_security::sasl::oauthbearer::strimzi::LOGIN_CLASS;
+
+    let connect = |handler: &str, options: &str| {
+        let text = format!(
+            "process.roles=controller\nnode.id=1\nlisteners=C://localhost:9093\nlog.dirs=/none\ncontroller.listener.names=C\n\
+             controller.quorum.voters=1@localhost:9093,2@localhost:9094\nlistener.security.protocol.map=C:SASL_PLAINTEXT\n\
+             {TO_CONTROLLERS}=OAUTHBEARER\nsasl.enabled.mechanisms=OAUTHBEARER\n{handler}\n\
+             listener.name.c.oauthbearer.sasl.jaas.config={OAUTHBEARER_MODULE} required {options};"
+        );
+        let loaded = NodeConfig::load("test", text.as_bytes(), &[]).expect("a valid file");
+        assert_eq!(loaded.unserved, []);
+        outgoing(&loaded.config, ("C", SecurityProtocol::SaslPlaintext), TO_CONTROLLERS).is_ok()
+    };
+    let strimzi = format!("listener.name.c.oauthbearer.sasl.login.callback.handler.class={LOGIN_CLASS}");
+    let (unsigned, given) = ("unsecuredLoginStringClaim_sub=node", "oauth.access.token=a");
+    assert!(connect("", unsigned) && connect(&strimzi, given));
+    assert!(!connect("", given) && !connect(&strimzi, unsigned));
+}
+
+#[test]
 fn scram_to_controllers_is_rejected_only_between_several_of_them() {
     let connect = |node: &str, voters: &str| {
         let text = format!(

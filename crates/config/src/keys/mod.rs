@@ -363,6 +363,7 @@ mod tests {
             }
         }
         assert_eq!(node_keys().len(), 421);
+        assert_eq!(node_keys().len(), 415);
         assert!(node_key("nothing").is_none());
     }
 

@@ -13,10 +13,12 @@ keys! {
         "Maximum lifetime in ms of a delegation token, including renewals.";
     Password "delegation.token.secret.key" = null, Any, Medium, ReadOnly, Served,
         "Secret that signs delegation tokens; it must be the same on every node. If not set, tokens are disabled.";
+    List internal "ottla.ssl.crl.location" = "", ANY_LIST, Medium, ReadOnly, Served,
+        "Files with certificate revocation lists (CRLs) in PEM or DER, which are reloaded when they change. If empty, revocation is not checked.";
     Class "principal.builder.class" =
         "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, Medium, PerBroker,
         Refused("plug-in classes"),
-        "Java class that derives the principal of a connection.";
+        "Java class that derives the principal of a connection. Strimzi's OAuthKafkaPrincipalBuilder is built in.";
     Class "sasl.client.callback.handler.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
         "Java class that supplies this node's own credentials.";
     List "sasl.enabled.mechanisms" = "GSSAPI", ANY_LIST, Medium, PerBroker, Served,
@@ -37,7 +39,7 @@ keys! {
     Double "sasl.kerberos.ticket.renew.window.factor" = "0.8", Any, Medium, PerBroker, Later("Kerberos"),
         "Fraction of a Kerberos ticket's lifetime after which it is renewed.";
     Class "sasl.login.callback.handler.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
-        "Java class that handles SASL login callbacks.";
+        "Java class that handles SASL login callbacks. The OAUTHBEARER classes of Kafka and Strimzi are built in.";
     Class "sasl.login.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
         "Java class that performs the SASL login.";
     Int "sasl.login.connect.timeout.ms" = null, Any, Low, ReadOnly, NoEffect("requests to the issuer time out after 10 seconds"),
@@ -67,30 +69,27 @@ keys! {
         NoEffect("the issuer is checked only if sasl.oauthbearer.expected.issuer is set"),
         "Whether the node may start with a configuration that accepts tokens from any issuer.";
     String "sasl.oauthbearer.assertion.algorithm" =
-        "RS256", OneOfAnyCase(&["ES256", "RS256"]), Medium, ReadOnly,
-        Later("the OAuth JWT bearer grant"),
+        "RS256", OneOfAnyCase(&["ES256", "RS256"]), Medium, ReadOnly, Served,
         "Algorithm for signing the JWT assertion in token requests.";
-    String "sasl.oauthbearer.assertion.claim.aud" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    String "sasl.oauthbearer.assertion.claim.aud" = null, Any, Medium, ReadOnly, Served,
         "Audience (aud) claim of the JWT assertion.";
-    Int "sasl.oauthbearer.assertion.claim.exp.seconds" = "300", Between(0.0, 86400.0), Low, ReadOnly,
-        Later("the OAuth JWT bearer grant"),
+    Int "sasl.oauthbearer.assertion.claim.exp.seconds" = "300", Between(0.0, 86400.0), Low, ReadOnly, Served,
         "Lifetime in seconds of the JWT assertion (exp claim).";
-    String "sasl.oauthbearer.assertion.claim.iss" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    String "sasl.oauthbearer.assertion.claim.iss" = null, Any, Medium, ReadOnly, Served,
         "Issuer (iss) claim of the JWT assertion.";
-    Boolean "sasl.oauthbearer.assertion.claim.jti.include" = "false", Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    Boolean "sasl.oauthbearer.assertion.claim.jti.include" = "false", Any, Medium, ReadOnly, Served,
         "Whether the JWT assertion includes a unique id (jti claim).";
-    Int "sasl.oauthbearer.assertion.claim.nbf.seconds" = "60", Between(0.0, 3600.0), Low, ReadOnly,
-        Later("the OAuth JWT bearer grant"),
+    Int "sasl.oauthbearer.assertion.claim.nbf.seconds" = "60", Between(0.0, 3600.0), Low, ReadOnly, Served,
         "Seconds before its creation from which the JWT assertion is valid (nbf claim).";
-    String "sasl.oauthbearer.assertion.claim.sub" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    String "sasl.oauthbearer.assertion.claim.sub" = null, Any, Medium, ReadOnly, Served,
         "Subject (sub) claim of the JWT assertion.";
-    String "sasl.oauthbearer.assertion.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    String "sasl.oauthbearer.assertion.file" = null, Any, Medium, ReadOnly, Served,
         "File that contains a pre-generated JWT assertion.";
-    String "sasl.oauthbearer.assertion.private.key.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    String "sasl.oauthbearer.assertion.private.key.file" = null, Any, Medium, ReadOnly, Served,
         "File that contains the private key for signing the JWT assertion.";
-    Password "sasl.oauthbearer.assertion.private.key.passphrase" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    Password "sasl.oauthbearer.assertion.private.key.passphrase" = null, Any, Medium, ReadOnly, Served,
         "Passphrase of the private key for signing the JWT assertion.";
-    String "sasl.oauthbearer.assertion.template.file" = null, Any, Medium, ReadOnly, Later("the OAuth JWT bearer grant"),
+    String "sasl.oauthbearer.assertion.template.file" = null, Any, Medium, ReadOnly, Served,
         "File with headers and claims to include in every JWT assertion.";
     String "sasl.oauthbearer.client.credentials.client.id" = null, Any, Medium, ReadOnly, Served,
         "OAuth client id for token requests.";
@@ -113,7 +112,7 @@ keys! {
     Class "sasl.oauthbearer.jwt.retriever.class" =
         "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Any, Medium, ReadOnly,
         Refused("plug-in classes"),
-        "Java class that fetches tokens.";
+        "Java class that fetches tokens. Kafka's own classes are built in.";
     Class "sasl.oauthbearer.jwt.validator.class" =
         "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Any, Medium, ReadOnly,
         Refused("plug-in classes"),
@@ -127,7 +126,7 @@ keys! {
     String "sasl.oauthbearer.token.endpoint.url" = null, Any, Medium, ReadOnly, Served,
         "URL of the identity provider's token endpoint.";
     Class "sasl.server.callback.handler.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
-        "Java class that verifies client credentials.";
+        "Java class that verifies client credentials. The OAUTHBEARER classes of Kafka and Strimzi are built in.";
     Int "sasl.server.max.receive.size" = "524288", Any, Medium, ReadOnly, Served,
         "Maximum size in bytes of a message received during SASL authentication.";
     String "security.providers" = null, Any, Low, ReadOnly, Refused("plug-in classes"),

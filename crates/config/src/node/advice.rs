@@ -382,11 +382,15 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
     out
 }
 
-/// Returns whether Ottla has a built-in equivalent of a class. That covers Kafka's OAUTHBEARER classes except
-/// the JWT bearer retriever.
+/// Returns whether Ottla has a built-in equivalent of a class. That covers Kafka's OAUTHBEARER classes, and
+/// Strimzi's handlers and principal builder.
 fn is_supported_class(key: &str, class: &str) -> bool {
-    let is_own = class.starts_with("org.apache.kafka.common.security.oauthbearer.");
-    key.starts_with("sasl.") && is_own && !class.ends_with(".JwtBearerJwtRetriever")
+    match class.strip_prefix("io.strimzi.kafka.oauth.") {
+        Some("server.JaasServerOauthValidatorCallbackHandler") => key == "sasl.server.callback.handler.class",
+        Some("client.JaasClientOauthLoginCallbackHandler") => key == "sasl.login.callback.handler.class",
+        Some("server.OAuthKafkaPrincipalBuilder") => key == "principal.builder.class",
+        _ => key.starts_with("sasl.") && class.starts_with("org.apache.kafka.common.security.oauthbearer."),
+    }
 }
 
 /// Returns an error if a TLS listener has no keystore or a SASL listener enables an unsupported mechanism.

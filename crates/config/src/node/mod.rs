@@ -11,6 +11,7 @@ mod listeners;
 mod load;
 pub mod plugins;
 mod opa;
+mod revocation;
 mod rules;
 pub(crate) mod tiered;
 
