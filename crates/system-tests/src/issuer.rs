@@ -16,6 +16,11 @@ use crate::process;
 /// How long OpenSSL may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
 
+/// The lifetime of the tokens from `/token/brief`.
+pub const BRIEF_SECONDS: u64 = 20;
+/// The file, in the issuer's directory, with the key that signs valid assertions. The test creates it.
+pub const ASSERTION_KEY: &str = "assertion.pem";
+
 pub fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }
@@ -50,10 +55,14 @@ impl Key {
             all[name] = value.clone();
         }
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let text = format!("{}.{}", part(head), part(&all));
+        self.sign(&format!("{}.{}", part(head), part(&all)))
+    }
+
+    /// Appends the RS256 signature to `text`.
+    fn sign(&self, text: &str) -> Result<String> {
         let mut sign = Command::new("bash");
         let script = format!("openssl dgst -sha256 -sign '{}' | od -An -v -tx1", self.0.display());
-        let signed = process::fed(sign.args(["-c", &script]), &text, LIMIT)?;
+        let signed = process::fed(sign.args(["-c", &script]), text, LIMIT)?;
         ensure!(signed.status.success(), "openssl:{}", signed.tail());
         let bytes: Result<Vec<u8>, _> =
             signed.stdout.split_whitespace().map(|byte| u8::from_str_radix(byte, 16)).collect();
@@ -61,8 +70,9 @@ impl Key {
     }
 }
 
-/// Serves the JWKS at `/keys`, and tokens at `/token` for clients that know the secret, until the process
-/// exits. `/token/expired` and `/token/foreign` return tokens that a broker must reject.
+/// Serves the JWKS at `/keys`, and tokens at `/token` for clients that know the secret or send a valid assertion, until
+/// the process exits. `/token/expired` and `/token/foreign` return tokens that a broker must reject, `/token/brief` short-lived
+/// ones, and `/token/keycloak` ones with a type, a scope and groups.
 pub fn serve(dir: &Path) -> Result<(u16, Key)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let port = listener.local_addr()?.port();
@@ -75,6 +85,27 @@ pub fn serve(dir: &Path) -> Result<(u16, Key)> {
         }
     });
     Ok((port, key))
+}
+
+/// Whether a form has a current assertion (RFC 7523) for this issuer, signed with `key`.
+fn has_valid_assertion(form: &str, key: &Key) -> Result<bool> {
+    let form = form.replace("%3A", ":");
+    let field = |name: &str| form.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    let assertion = match (field("grant_type"), field("client_assertion_type")) {
+        (Some("urn:ietf:params:oauth:grant-type:jwt-bearer"), None) => field("assertion"),
+        (Some("client_credentials"), Some("urn:ietf:params:oauth:client-assertion-type:jwt-bearer")) => {
+            field("client_assertion")
+        }
+        _ => None,
+    };
+    let Some(assertion) = assertion else { return Ok(false) };
+    let (text, _) = assertion.rsplit_once('.').context("a signature")?;
+    let (_, claims) = text.split_once('.').context("claims")?;
+    let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims)?)?;
+    let is_current = claims["nbf"].as_u64() <= Some(now()) && Some(now()) < claims["exp"].as_u64();
+    let is_for_us = claims["iss"] == "judge" && claims["sub"] == "alice" && claims["aud"] == "issuer";
+    // An RS256 signature is deterministic.
+    Ok(is_current && is_for_us && key.sign(text)? == assertion)
 }
 
 fn answer(stream: TcpStream, key: &Key) -> Result<()> {
@@ -96,16 +127,24 @@ fn answer(stream: TcpStream, key: &Key) -> Result<()> {
     let (status, body) = if head.starts_with("GET /keys") {
         ("200 OK", key.shown()?)
     } else if head.starts_with("POST /token")
-        && head.contains(&secret)
-        && form.starts_with(b"grant_type=client_credentials")
+        && ((head.contains(&secret) && form.starts_with(b"grant_type=client_credentials"))
+            || has_valid_assertion(
+                &String::from_utf8_lossy(&form),
+                &Key(key.0.with_file_name(ASSERTION_KEY)),
+            )?)
     {
-        let claims = match head.split(' ').nth(1) {
+        let (path, issued) = (head.split(' ').nth(1), now());
+        let lifetime = if path == Some("/token/brief") { BRIEF_SECONDS } else { 300 };
+        let claims = match path {
             Some("/token/expired") => json!({"iat": now() - 600, "exp": now() - 300}),
-            Some("/token/foreign") => json!({"aud": "others"}),
-            _ => json!({}),
+            Some("/token/foreign") => json!({"aud": "others", "typ": "Bearer"}),
+            Some("/token/keycloak") => {
+                json!({"typ": "Bearer", "scope": "orders", "realm": {"groups": ["dev"]}, "iat": issued, "exp": issued + lifetime})
+            }
+            _ => json!({"exp": issued + lifetime}),
         };
         let token = key.token(&json!({"alg": "RS256", "kid": "judge"}), &claims)?;
-        ("200 OK", json!({"access_token": token, "token_type": "Bearer", "expires_in": 300}).to_string())
+        ("200 OK", json!({"access_token": token, "token_type": "Bearer", "expires_in": lifetime}).to_string())
     } else {
         ("401 Unauthorized", "{}".to_owned())
     };

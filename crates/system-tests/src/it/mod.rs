@@ -25,11 +25,13 @@ mod misuse;
 mod monitoring;
 mod nodes;
 mod opa;
+mod oauth;
 mod ops;
 mod packages;
 mod quotas;
 mod recovery;
 mod released;
+mod revocation;
 mod scripts;
 mod security;
 mod seeds;
@@ -110,6 +112,8 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("quotas", quotas::run, quotas::NEEDS),
     group("opa", opa::run, opa::NEEDS),
     group("logins", logins::run, logins::NEEDS),
+    group("oauth", oauth::run, oauth::NEEDS),
+    group("revocation", revocation::run, revocation::NEEDS),
     group("consumer-groups", consumer_groups::run, consumer_groups::NEEDS),
     group("share-groups", share_groups::run, share_groups::NEEDS),
     group("fixtures", fixtures::run, fixtures::NEEDS),
@@ -203,6 +207,8 @@ const SETS: &[(&str, &[&str])] = &[
             "quotas",
             "opa",
             "logins",
+            "oauth",
+            "revocation",
             "cases",
             "share-groups",
             "streams-groups",

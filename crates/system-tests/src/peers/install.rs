@@ -103,6 +103,11 @@ pub fn client_jars(version: &str) -> Result<Jars> {
     fetch("clients/java/pom.xml", &format!("clients-{version}"), &[format!("-Dclients.version={version}")])
 }
 
+/// Installs Strimzi's OAuth handlers and principal builder.
+pub fn strimzi_oauth_jars() -> Result<Jars> {
+    fetch("oauth/pom.xml", "strimzi-oauth", &[])
+}
+
 /// Installs Kafka's `LogCompactionTester` from the last release that has it.
 pub fn tester() -> Result<Jars> {
     fetch("compacted/tester.xml", "tester", &[])
