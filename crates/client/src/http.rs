@@ -4,8 +4,8 @@
 //! Every request has a deadline and a limit on the size of its response. Errors never quote a query, a header or a response
 //! body, because these may hold secrets.
 
-mod json;
 mod issuer;
+mod json;
 mod proxy;
 #[cfg(test)]
 mod tests;

@@ -98,7 +98,9 @@ impl Server {
 /// Finds the server that was started with this configuration file.
 pub(crate) fn server_of(file: &Path) -> Option<Server> {
     let file = file.canonicalize().ok()?;
-    servers().into_iter().find(|server| server.file.as_ref().is_some_and(|it| it.canonicalize().is_ok_and(|it| it == file)))
+    servers()
+        .into_iter()
+        .find(|server| server.file.as_ref().is_some_and(|it| it.canonicalize().is_ok_and(|it| it == file)))
 }
 
 /// Finds every process with the argument `kafka.Kafka`, including Apache Kafka's.

@@ -67,16 +67,29 @@ pub(super) fn bind_listener(
 ) -> Result<BoundListener, StartError> {
     let security = ListenerSecurity::of(config, wanted)?;
     let (socket, address) = bind_socket(config, wanted)?;
-    Ok(BoundListener { listener_name: wanted.name.as_str().into(), listener: kind(config, wanted), security, socket, address })
+    Ok(BoundListener {
+        listener_name: wanted.name.as_str().into(),
+        listener: kind(config, wanted),
+        security,
+        socket,
+        address,
+    })
 }
 
 /// Checks that a listener's address belongs to this machine, and with `must_be_free` that its port is not in use.
-pub(crate) fn check_address(config: &NodeConfig, wanted: &ottla_config::Listener, must_be_free: bool) -> Result<(), StartError> {
+pub(crate) fn check_address(
+    config: &NodeConfig,
+    wanted: &ottla_config::Listener,
+    must_be_free: bool,
+) -> Result<(), StartError> {
     let port = if must_be_free { wanted.port } else { 0 };
     bind_socket(config, &ottla_config::Listener { port, ..wanted.clone() }).map(drop)
 }
 
-fn bind_socket(config: &NodeConfig, wanted: &ottla_config::Listener) -> Result<(std::net::TcpListener, SocketAddr), StartError> {
+fn bind_socket(
+    config: &NodeConfig,
+    wanted: &ottla_config::Listener,
+) -> Result<(std::net::TcpListener, SocketAddr), StartError> {
     let mut addresses = addresses(wanted)?.into_iter().peekable();
     // An IPv4 and an IPv6 listener may have the same port (KIP-797).
     let shares_port = config

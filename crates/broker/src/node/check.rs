@@ -19,8 +19,14 @@ pub(super) fn errors(config: &NodeConfig) -> Vec<StartError> {
         Ok(dirs) => {
             is_stopped = dirs.all.iter().any(|dir| dir.clean);
             // The node would start without them, and serve none of their partitions.
-            errors.extend(dirs.failed.iter().map(|dir| StartError::Storage { path: dir.path.clone(), why: dir.why.clone() }));
-            errors.extend(config.dirs.all().into_iter().filter_map(|dir| dirs::check_access(dir.as_ref()).err()));
+            errors.extend(
+                dirs.failed
+                    .iter()
+                    .map(|dir| StartError::Storage { path: dir.path.clone(), why: dir.why.clone() }),
+            );
+            errors.extend(
+                config.dirs.all().into_iter().filter_map(|dir| dirs::check_access(dir.as_ref()).err()),
+            );
             errors.extend(QuorumStartup::new(config, &dirs, |_| None).err());
         }
         Err(error) => errors.push(error),

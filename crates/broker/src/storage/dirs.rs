@@ -358,7 +358,9 @@ pub(crate) fn check_access(dir: &Path) -> Result<(), StartError> {
             // A running node renames and deletes entries.
             Ok(()) | Err(rustix::io::Errno::NOENT) => {}
             Err(error) => {
-                let why = format!("cannot be written: {error}\n    next: run Ottla as the user that owns the log directories");
+                let why = format!(
+                    "cannot be written: {error}\n    next: run Ottla as the user that owns the log directories"
+                );
                 return Err(StartError::Storage { path, why });
             }
         }

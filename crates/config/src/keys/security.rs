@@ -129,7 +129,7 @@ keys! {
         "Java class that verifies client credentials. The OAUTHBEARER classes of Kafka and Strimzi are built in.";
     Int "sasl.server.max.receive.size" = "524288", Any, Medium, ReadOnly, Served,
         "Maximum size in bytes of a message received during SASL authentication.";
-    String "security.providers" = null, Any, Low, ReadOnly, Refused("plug-in classes"),
+    String "security.providers" = null, Any, Low, ReadOnly, NoEffect("Ottla has no JVM"),
         "Java classes that provide security algorithms.";
     Boolean "ssl.allow.dn.changes" = "false", Any, Low, ReadOnly, NoEffect("a replacement keystore may always have different names"),
         "Whether a dynamic keystore update may change the certificate's distinguished name.";

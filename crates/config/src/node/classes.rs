@@ -89,10 +89,6 @@ fn loss(key: &str) -> Option<(&'static str, &'static str)> {
             "TLS would lack the keys that it loads and the checks that it adds, such as those for revoked certificates",
             "put the keys and the trusted certificates into ssl.keystore.* and ssl.truststore.*",
         ),
-        "security.providers" => (
-            "TLS and SASL would use the built-in cryptography, without the provider's algorithms, hardware keys or FIPS validation",
-            "check that the cluster needs none of these",
-        ),
         "group.streams.assignors" => (
             "the tasks of streams groups would be placed by the sticky assignor",
             "check that the applications do not depend on its placement",

@@ -1,6 +1,5 @@
 //! Keys that Kafka has removed, and migration of ZooKeeper-era properties files to KRaft.
 
-use crate::problem::Problem;
 use crate::properties::{Properties, write_entry};
 use crate::settings::Settings;
 use crate::value::split_list;
@@ -48,16 +47,6 @@ const DROPPED: &[(&str, &str)] = &[
 /// Whether a key belongs to ZooKeeper.
 pub(super) fn is_zookeeper(key: &str) -> bool {
     key.starts_with("zookeeper.")
-}
-
-/// Returns an error for a node that takes part in a migration from ZooKeeper. Without its writes, ZooKeeper would fall behind,
-/// and the brokers that still use it would get no metadata.
-pub(super) fn unfinished_migration(settings: &Settings) -> Option<Problem> {
-    const KEY: &str = "zookeeper.metadata.migration.enable";
-    settings.raw(KEY).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")).then(|| {
-        let message = format!("{KEY}=true: this node is still migrating from ZooKeeper, which Ottla cannot write to");
-        settings.problem(KEY, message).next(format!("finalize that migration with Apache Kafka first: remove {KEY}, and restart each controller"))
-    })
 }
 
 /// Returns the explanation for a key that Kafka has removed.

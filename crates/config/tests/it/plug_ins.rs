@@ -16,7 +16,7 @@ fn errors(lines: &str) -> String {
 fn every_refused_class_says_what_would_be_lost() {
     let refused = node_keys().iter().filter(|key| key.support == Support::Refused("plug-in classes"));
     let names: Vec<&str> = refused.map(|key| key.name).collect();
-    assert!(names.contains(&"security.providers") && names.contains(&"ssl.engine.factory.class"));
+    assert!(names.contains(&"ssl.engine.factory.class"));
     for name in names.into_iter().chain(["listener.name.plaintext.plain.sasl.server.callback.handler.class"])
     {
         let error = errors(&format!("{name}=com.example.Own"));

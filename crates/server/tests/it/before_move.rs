@@ -57,7 +57,7 @@ const LINES: [&str; 30] = [
     "client.quota.callback.class=io.strimzi.kafka.quotas.StaticQuotaCallback\nclient.quota.callback.static.produce=fast",
     "metric.reporters=com.linkedin.kafka.cruisecontrol.metricsreporter.CruiseControlMetricsReporter\n\
      cruise.control.metrics.reporter.metrics.reporting.interval.ms=often",
-    "zookeeper.metadata.migration.enable=true",
+    "ottla.policy.partitions.max=many",
     "listeners=CLIENT://192.0.2.1:0,CONTROLLER://127.0.0.1:0",
     "ottla.ops.listener=192.0.2.1:8780",
     "metadata.log.dir=DIR/b",
@@ -83,7 +83,9 @@ fn configuration(random: &mut Random) -> String {
     );
     for listener in ["client", "controller"] {
         let mechanism = mechanism.to_lowercase();
-        text += &format!("listener.name.{listener}.{mechanism}.sasl.jaas.config=org.apache.kafka.common.security.{entry}\n");
+        text += &format!(
+            "listener.name.{listener}.{mechanism}.sasl.jaas.config=org.apache.kafka.common.security.{entry}\n"
+        );
     }
     for _ in 0..random.index(3) {
         text += LINES[random.index(LINES.len())];
@@ -129,7 +131,11 @@ fn the_check_passes_exactly_the_nodes_that_start() -> Result<()> {
         let (mut random, dir, logs) = (Random::new(seed), tempfile::tempdir()?, tempfile::tempdir()?);
         let file = dir.path().join("server.properties").display().to_string();
         let write = |text: &str| {
-            fs::write(&file, text.replace("STORES", &stores.to_string_lossy()).replace("DIR", &dir.path().to_string_lossy()))
+            fs::write(
+                &file,
+                text.replace("STORES", &stores.to_string_lossy())
+                    .replace("DIR", &dir.path().to_string_lossy()),
+            )
         };
         write(&format!("{BASE}listener.security.protocol.map=CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT"))?;
         output_text("", &["kafka-storage", "format", "-t", CLUSTER, "-c", &file], b"")?;
@@ -158,6 +164,9 @@ fn a_migrated_cluster_has_no_steps_left() -> Result<()> {
     let bootstrap = cluster.bootstrap();
     output_text(&bootstrap, &["topic", "create", "alone"], b"")?;
     let report = output_text("", &["doctor", "--before-move", "--bootstrap-server", &bootstrap], b"")?;
-    ensure!(report.contains("offline while its node is being migrated: alone") && !report.contains("node 1 ("), "{report}");
+    ensure!(
+        report.contains("offline while its node is being migrated: alone") && !report.contains("node 1 ("),
+        "{report}"
+    );
     Ok(())
 }

@@ -13,8 +13,7 @@ use anyhow::{Result, bail};
 
 pub use install::{
     Jars, ReleaseOverride, VERSION, client_jars, install, install_release, newer, program_jars, registry,
-    server_jars, streams_jars, streams_jars_of, tester, tiered_plugin,
-    streams_jars, streams_jars_of, strimzi_oauth_jars, tester, tiered_plugin,
+    server_jars, streams_jars, streams_jars_of, strimzi_oauth_jars, tester, tiered_plugin,
 };
 pub use tool::{HEAP_OF_SERVER, class, java, quick_java, quick_tool, server, tool};
 

@@ -10,7 +10,6 @@ use crate::value::java_trim;
 
 pub(crate) const CLASS: &str =
     "com.linkedin.kafka.cruisecontrol.metricsreporter.CruiseControlMetricsReporter";
-const JMX_CLASS: &str = "org.apache.kafka.common.metrics.JmxReporter";
 const REPORTERS: &str = "metric.reporters";
 
 pub(super) const PREFIX: &str = "cruise.control.metrics.";
@@ -131,12 +130,6 @@ fn metrics_topic(reader: &mut Reader<'_>) -> Option<MetricsTopic> {
 pub(super) fn warnings(config: &NodeConfig) -> Vec<Problem> {
     let settings = &config.settings;
     let mut out = Vec::new();
-    for class in settings.list(REPORTERS).iter().filter(|class| ![CLASS, JMX_CLASS].contains(&class.as_str()))
-    {
-        let class = if settings.is_hidden(REPORTERS) { "[hidden]" } else { class };
-        let message = format!("{REPORTERS}: {class} has no effect, because Java classes cannot be loaded");
-        out.push(settings.problem(REPORTERS, message).next("scrape /metrics on the operations port instead"));
-    }
     if config.cruise_control_topic().is_none() {
         out.extend(keys_under(settings, PREFIX).next().map(|key| {
             let message = format!("the keys {PREFIX}* have no effect, because the reporter is off");

@@ -9,8 +9,9 @@ use std::path::Path;
 
 use ottla_cli::config_file;
 use ottla_cli::runtime::elsewhere;
-use ottla_config::keys::listener_base;
-use ottla_config::{NodeConfig, Problem};
+use ottla_config::key::{Key, Support};
+use ottla_config::keys::{listener_base, node_key};
+use ottla_config::{NodeConfig, Problem, older};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
 use ottla_metadata::features::FeatureSet;
@@ -18,6 +19,7 @@ use ottla_metadata::image::{ConfigResource, Image};
 use ottla_metadata::{Delta, MetadataVersion, decode_supported};
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{format, survey};
+use ottla_security::tls::check_jvm_revocation;
 
 use super::{Findings, Severity};
 use crate::native::{StartCheck, tier};
@@ -25,6 +27,10 @@ use crate::server_stop;
 
 /// The values of `ZkMigrationStateRecord` while the controllers still write to ZooKeeper.
 const ZOOKEEPER_IN_USE: [i8; 2] = [1, 2];
+
+const ZOOKEEPER_MIGRATION: &str = "zookeeper.metadata.migration.enable";
+const UNFINISHED_MIGRATION: &str = "the cluster is still migrating from ZooKeeper, which Ottla cannot write to\n        \
+    next: finalize that migration with Apache Kafka first: remove zookeeper.metadata.migration.enable, and restart each controller";
 
 /// The keys without effect whose purpose is to restrict or replace the JVM's cryptography.
 const PROTECTIVE_KEYS: [&str; 3] = ["security.providers", "ssl.provider", "ssl.trustmanager.algorithm"];
@@ -36,7 +42,10 @@ pub(super) fn check(file: &Path, start_check: Option<StartCheck>) -> Result<Find
     let overrides = running.as_ref().map_or(&[][..], |server| &server.overrides);
     if !overrides.is_empty() {
         let keys: Vec<String> = overrides.iter().map(|(key, _)| key.clone()).collect();
-        findings.warn(format_args!("start Ottla with the same --override options as the running node: {}", abbreviate(&keys)));
+        findings.warn(format_args!(
+            "start Ottla with the same --override options as the running node: {}",
+            abbreviate(&keys)
+        ));
     }
     let mut loaded = match config_file::read(file, overrides).map_err(|error| error.to_string())? {
         Ok(loaded) => loaded,
@@ -51,27 +60,46 @@ pub(super) fn check(file: &Path, start_check: Option<StartCheck>) -> Result<Find
     check_config_file(&mut findings, &shown, &loaded.unserved, &loaded.warnings);
     if let Some(server) = &running {
         jvm::check(&mut findings, &server.jvm_options, &elsewhere::system_properties());
+        if let Err(error) =
+            check_jvm_revocation(&server.jvm_options.join(" "), loaded.config.checks_revocation())
+        {
+            findings.block(format_args!("the running node: {error}"));
+        }
+    }
+    if loaded
+        .config
+        .settings()
+        .raw(ZOOKEEPER_MIGRATION)
+        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    {
+        findings.block(UNFINISHED_MIGRATION);
     }
     if loaded.unserved.is_empty() {
         super::tier::test_store(&mut findings, &loaded.config)?;
     }
     let image = directories(&mut findings, &loaded.config);
-    let effective = image.map(|image| dynamic_settings(&mut findings, &loaded.config, &image));
+    let effective = image.map(|image| stored_settings(&mut findings, &loaded.config, &image));
     // The validation of the start would repeat the errors above in other words.
     if findings.count(Severity::Blocking) == 0 {
         match start_check {
             Some(start_check) => {
                 let mut errors = start_check(&loaded.config, &shown);
                 // A node starts with its file, and then applies the dynamic settings.
-                if let Some(effective) = effective.filter(|it| errors.is_empty() && it.settings() != loaded.config.settings()) {
+                if let Some(effective) =
+                    effective.filter(|it| errors.is_empty() && it.settings() != loaded.config.settings())
+                {
                     errors = start_check(&effective, "the dynamic configuration");
                 }
                 if errors.is_empty() {
-                    findings.good("the directories, listeners and security settings pass the validation of the start");
+                    findings.good(
+                        "the directories, listeners and security settings pass the validation of the start",
+                    );
                 }
                 errors.iter().for_each(|error| findings.block(error.replace('\n', "\n    ")));
             }
-            None => findings.warn("this program cannot start a node, so the listeners' addresses and security were not checked"),
+            None => findings.warn(
+                "this program cannot start a node, so the listeners' addresses and security were not checked",
+            ),
         }
     }
     Ok(findings)
@@ -81,7 +109,9 @@ fn check_config_file(findings: &mut Findings, shown: &str, errors: &[Problem], w
     errors.iter().for_each(|error| findings.block(error));
     for warning in warnings {
         match weakens_protection(warning) {
-            true => findings.block(format_args!("{warning}\n        next: remove the key if Ottla's own TLS meets your requirements")),
+            true => findings.block(format_args!(
+                "{warning}\n        next: remove the key if Ottla's own TLS meets your requirements"
+            )),
             false => findings.warn(warning),
         }
     }
@@ -95,22 +125,54 @@ fn weakens_protection(warning: &Problem) -> bool {
     warning.key.as_deref().is_some_and(|key| PROTECTIVE_KEYS.contains(&listener_base(key).unwrap_or(key)))
 }
 
-/// Applies the dynamic broker settings, and reports those that the node would ignore.
-fn dynamic_settings(findings: &mut Findings, config: &NodeConfig, image: &Image) -> NodeConfig {
+/// Reports the stored settings whose meaning changes, and returns the configuration with the dynamic ones.
+fn stored_settings(findings: &mut Findings, config: &NodeConfig, image: &Image) -> NodeConfig {
     let values = |resource| image.configs.of(&resource).map(|values| (**values).clone()).unwrap_or_default();
     let (cluster, own) = (values(ConfigResource::cluster()), values(ConfigResource::broker(config.node_id)));
-    let (effective, ignored) = config.with_dynamic(&cluster, &own);
-    for problem in ignored {
-        findings.block(format_args!(
-            "a dynamic broker setting would be ignored: {problem}\n        next: change or delete it with kafka-configs.sh"
-        ));
+    let topic = |name| Some((name, &**image.configs.of(&ConfigResource::topic(name))?));
+    let topics: Vec<_> = image.topics.iter_by_name().filter_map(|it| topic(&*it.name)).collect();
+    let level = image.features.metadata_version.unwrap_or(MetadataVersion::LATEST).level();
+    report_stored(
+        findings,
+        "",
+        older::check_stored_settings(config.settings(), &cluster, &own, &topics, level),
+    );
+    let effective = config.with_dynamic(&cluster, &own).0;
+    for key in cluster.keys().chain(own.keys()) {
+        let known = node_key(listener_base(key).unwrap_or(key));
+        let value = effective.settings().raw(key).map(str::trim).filter(|value| !value.is_empty());
+        let is_lost = |known: &Key| {
+            let is_inert =
+                matches!(known.support, Support::Refused(_)) || PROTECTIVE_KEYS.contains(&known.name);
+            is_inert
+                && value.is_some()
+                && value != known.default_text()
+                && value != config.settings().raw(key)
+        };
+        if known.is_some_and(is_lost) {
+            findings.block(format_args!(
+                "the dynamic setting {key} would have no effect\n        next: move it to the file, and run this check again"
+            ));
+        }
     }
     effective
 }
 
-/// Reports the settings of a topic or broker whose meaning changes.
-fn check_stored_settings(findings: &mut Findings, owner: &str, is_topic: bool, settings: &BTreeMap<String, String>, version: MetadataVersion) {
-    todo!()
+/// Reports each kind of finding once, with the topics that have it. An ignored security setting always blocks.
+fn report_stored(findings: &mut Findings, prefix: &str, found: Vec<older::Finding>) {
+    let mut kinds: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for finding in found {
+        let key = listener_base(&finding.key).unwrap_or(&finding.key);
+        let blocks = finding.is_blocker
+            || ["ssl.", "sasl.", "listener", "principal."].iter().any(|it| key.starts_with(it));
+        kinds.entry((blocks, finding.message, finding.next)).or_default().extend(finding.topic);
+    }
+    for ((blocks, message, next), topics) in kinds {
+        let topics =
+            if topics.is_empty() { String::new() } else { format!("topic {}: ", abbreviate(&topics)) };
+        let severity = if blocks { Severity::Blocking } else { Severity::Warning };
+        findings.add(severity, format_args!("{prefix}{topics}{message}\n        next: {next}"));
+    }
 }
 
 /// Checks the log directories, and returns the metadata if it could be read.
@@ -190,10 +252,7 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) -> Option<Image> {
         return None;
     }
     if uses_zookeeper {
-        findings.block(
-            "the cluster is still migrating from ZooKeeper, which Ottla cannot write to\n        next: finalize that migration \
-             with Apache Kafka first: remove zookeeper.metadata.migration.enable, and restart each controller",
-        );
+        findings.block(UNFINISHED_MIGRATION);
     }
     if let Some(replay_error) = replay_error {
         findings.warn(format_args!("a metadata record is inconsistent with earlier records: {replay_error}"));
@@ -378,10 +437,22 @@ mod tests {
     #[test]
     fn an_unfinished_migration_from_zookeeper_blocks() {
         use ottla_protocol::metadata_records::ZkMigrationStateRecord;
+        let (_dir, file) = formatted("zookeeper.metadata.migration.enable=true\n");
+        assert!(
+            check(&file, None)
+                .unwrap()
+                .lines(false)
+                .join("\n")
+                .contains("error   the cluster is still migrating")
+        );
         for (states, blocking) in [(&[2][..], 1), (&[2, 1], 1), (&[2, 1, 3], 0), (&[0], 0)] {
             let (_dir, file) = formatted("");
-            let record = |state: &i8| MetadataRecord::from(ZkMigrationStateRecord { zk_migration_state: *state });
-            append(&file, &states.iter().map(|state| record(state).encode_framed(0).unwrap()).collect::<Vec<_>>());
+            let record =
+                |state: &i8| MetadataRecord::from(ZkMigrationStateRecord { zk_migration_state: *state });
+            append(
+                &file,
+                &states.iter().map(|state| record(state).encode_framed(0).unwrap()).collect::<Vec<_>>(),
+            );
             assert_eq!(check(&file, None).unwrap().count(Severity::Blocking), blocking, "{states:?}");
         }
     }
@@ -394,7 +465,6 @@ mod tests {
             ("principal.builder.class=com.example.Builder", "plug-in classes"),
             ("remote.log.storage.system.enable=true", "no store is configured"),
             ("ottla.tiered.url=file:///tier\nremote.log.storage.manager.class.name=a.B", "Java class"),
-            ("zookeeper.metadata.migration.enable=true", "still migrating from ZooKeeper"),
             ("ssl.provider=BCJSSE", "ssl.provider"),
             ("num.network.threads=many", "num.network.threads"),
         ] {
@@ -408,7 +478,6 @@ mod tests {
         // A feature that differs or is not yet supported is a warning and does not block the node.
         for (line, word) in [
             ("metric.reporters=com.example.Reporter", "has no effect"),
-            ("sasl.kerberos.min.time.before.relogin=1000", "waits for Kerberos"),
             ("zookeeper.connect=localhost:2181", "no ZooKeeper"),
             ("no.such.key=1", "unknown key"),
         ] {

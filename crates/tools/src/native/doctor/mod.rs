@@ -154,7 +154,10 @@ impl Findings {
                 println!("{verdict}");
             }
             OutputFormat::Json => {
-                println!("{}", json_output::json(&Report { verdict, findings: &self.all, steps: &self.steps }));
+                println!(
+                    "{}",
+                    json_output::json(&Report { verdict, findings: &self.all, steps: &self.steps })
+                );
             }
         }
         ExitCode::from(u8::from(self.count(Severity::Blocking) > 0))

@@ -5,14 +5,25 @@ use ottla_security::jvm::SystemProperties;
 use super::Findings;
 
 /// The prefixes of the system properties that decide whom a node trusts and how it authenticates.
-const SECURITY: [&str; 5] =
-    ["java.security.auth.login.config", "java.security.krb5.", "javax.net.ssl.", "oauth.", "org.apache.kafka.sasl.oauthbearer."];
+const SECURITY: [&str; 5] = [
+    "java.security.auth.login.config",
+    "java.security.krb5.",
+    "javax.net.ssl.",
+    "oauth.",
+    "org.apache.kafka.sasl.oauthbearer.",
+];
 
 /// The prefixes of the options whose effect ends with the JVM, each with that effect.
 const LOST: [(&str, &str); 5] = [
     ("-javaagent:", "the agent does not run; Ottla serves Prometheus metrics on its operations port"),
-    ("-Dcom.sun.management.jmxremote.port", "there is no JMX; Ottla serves Prometheus metrics on its operations port"),
-    ("-Djava.security.properties", "the file is not read; restrict TLS with ssl.enabled.protocols and ssl.cipher.suites"),
+    (
+        "-Dcom.sun.management.jmxremote.port",
+        "there is no JMX; Ottla serves Prometheus metrics on its operations port",
+    ),
+    (
+        "-Djava.security.properties",
+        "the file is not read; restrict TLS with ssl.enabled.protocols and ssl.cipher.suites",
+    ),
     ("-Djdk.tls.", "restrict TLS with ssl.enabled.protocols and ssl.cipher.suites"),
     ("-Djava.security.manager", "restrict the process with the operating system, as the systemd unit does"),
 ];
@@ -28,7 +39,10 @@ pub(super) fn check(findings: &mut Findings, options: &[String], here: &SystemPr
         let Some(name) = shown.strip_prefix("-D") else { continue };
         let value = option.split_once('=').map_or("", |(_, value)| value);
         let is_overridden = options[at + 1..].iter().any(|later| later.split('=').next() == Some(shown));
-        if SECURITY.iter().any(|prefix| name.starts_with(prefix)) && !is_overridden && here.get(name) != Some(value) {
+        if SECURITY.iter().any(|prefix| name.starts_with(prefix))
+            && !is_overridden
+            && here.get(name) != Some(value)
+        {
             findings.block(format_args!(
                 "the running node has the JVM option {shown}, which is missing or different here, so Ottla would not \
                  authenticate as the node does\n        next: export the node's KAFKA_OPTS, both for this check and for the start"
@@ -44,7 +58,11 @@ mod tests {
     fn lines(running: &str, here: &str) -> Vec<String> {
         let options: Vec<String> = running.split(' ').map(str::to_owned).collect();
         let mut findings = Findings::default();
-        check(&mut findings, &options, &SystemProperties::read(&|name| (name == "KAFKA_OPTS").then(|| here.to_owned())));
+        check(
+            &mut findings,
+            &options,
+            &SystemProperties::read(&|name| (name == "KAFKA_OPTS").then(|| here.to_owned())),
+        );
         findings.lines(false)
     }
 

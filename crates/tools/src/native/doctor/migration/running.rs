@@ -8,17 +8,21 @@ use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
 use ottla_client::overview::{Survey, View};
 use ottla_config::node::fault_tolerance;
+use ottla_config::older::check_stored_settings;
+use ottla_config::settings::Settings;
 use ottla_config::{NodeConfig, Problem};
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::features::{self, METADATA_VERSION};
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::{Findings, abbreviate, check_stored_settings};
+use super::{Findings, abbreviate, report_stored};
 use crate::native::join;
 
 /// The sources of a value in DescribeConfigs.
 const TOPIC_SOURCE: i8 = 1;
-const DEFAULT_SOURCE: i8 = 5;
+const BROKER_SOURCE: i8 = 2;
+const CLUSTER_SOURCE: i8 = 3;
+const FILE_SOURCE: i8 = 4;
 /// The number of topics in one DescribeConfigs request, whose response has about 3 KB for each.
 const TOPICS_PER_REQUEST: usize = 500;
 /// The first `metadata.version` of Apache Kafka 4.0, which no longer serves the oldest clients (KIP-896).
@@ -50,10 +54,15 @@ pub(in crate::native::doctor) async fn check(findings: &mut Findings, bootstrap:
 }
 
 async fn check_cluster(findings: &mut Findings, cluster: &Cluster) -> Result<(), String> {
-    let request = ApiVersionsRequest { client_software_name: PROBE_SOFTWARE.into(), client_software_version: env!("CARGO_PKG_VERSION").into() };
-    let versions = cluster.any(&request).await.map_err(|error| format!("failed to describe the features: {error}"))?;
+    let request = ApiVersionsRequest {
+        client_software_name: PROBE_SOFTWARE.into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    };
+    let versions =
+        cluster.any(&request).await.map_err(|error| format!("failed to describe the features: {error}"))?;
     let Some(version) = check_features(findings, &versions) else { return Ok(()) };
-    let survey = Survey::fetch(cluster).await.map_err(|error| format!("failed to describe the cluster: {error}"))?;
+    let survey =
+        Survey::fetch(cluster).await.map_err(|error| format!("failed to describe the cluster: {error}"))?;
     for (_, problem) in survey.problems() {
         findings.block(format_args!("{problem}; a node can stop safely only in a healthy cluster"));
     }
@@ -65,13 +74,15 @@ async fn check_cluster(findings: &mut Findings, cluster: &Cluster) -> Result<(),
         let versions = cluster.node(id, &request).await.map_err(|error| failed(&error))?;
         let entries = admin.describe_configs(ConfigResourceType::Broker, &id.to_string(), None).await;
         let entries = entries.map_err(|error| failed(&error))?;
-        let program = match versions.supported_features.iter().any(|feature| feature.name.starts_with("ottla.")) {
-            true => Program::Ottla,
-            false => {
-                let supported = versions.supported_features.iter().find(|feature| feature.name == METADATA_VERSION);
-                Program::Apache(supported.map_or(0, |feature| feature.max_version))
-            }
-        };
+        let program =
+            match versions.supported_features.iter().any(|feature| feature.name.starts_with("ottla.")) {
+                true => Program::Ottla,
+                false => {
+                    let supported =
+                        versions.supported_features.iter().find(|feature| feature.name == METADATA_VERSION);
+                    Program::Apache(supported.map_or(0, |feature| feature.max_version))
+                }
+            };
         if program != Program::Ottla {
             check_broker(findings, id, &entries, version);
         }
@@ -85,12 +96,15 @@ async fn check_cluster(findings: &mut Findings, cluster: &Cluster) -> Result<(),
     }
     check_topics(findings, cluster, version).await?;
     let Some(quorum) = &survey.quorum else {
-        return Err("failed to describe the metadata quorum; the principal needs DESCRIBE on the cluster".to_owned());
+        return Err(
+            "failed to describe the metadata quorum; the principal needs DESCRIBE on the cluster".to_owned()
+        );
     };
     let voters = quorum.members.iter().filter(|member| member.votes).count();
     if voters < 3 {
         let tolerance = fault_tolerance(voters).unwrap_or_default();
-        findings.warn(format_args!("metadata cannot change while a controller is being migrated ({tolerance})"));
+        findings
+            .warn(format_args!("metadata cannot change while a controller is being migrated ({tolerance})"));
     }
     findings.steps = steps(&survey, &programs);
     Ok(())
@@ -106,7 +120,8 @@ fn check_features(findings: &mut Findings, versions: &ApiVersionsResponse) -> Op
                 true => "raise it to 3.3 or later with kafka-features.sh upgrade",
                 false => "use a newer release of Ottla",
             };
-            findings.block(format_args!("Ottla does not support level {level} of {name}\n        next: {next}"));
+            findings
+                .block(format_args!("Ottla does not support level {level} of {name}\n        next: {next}"));
         } else if name == METADATA_VERSION {
             version = MetadataVersion::from_level(level);
         }
@@ -122,24 +137,32 @@ fn check_features(findings: &mut Findings, versions: &ApiVersionsResponse) -> Op
 
 /// Validates the settings that a broker shows. Those that it hides, and its files, are left to the check on its machine.
 fn check_broker(findings: &mut Findings, id: i32, entries: &[ConfigEntry], version: MetadataVersion) {
-    let set = || entries.iter().filter(|entry| entry.config_source != DEFAULT_SOURCE);
-    let mut hidden: BTreeSet<&str> = set().filter(|entry| entry.value.is_none()).map(|entry| &*entry.name).collect();
-    let shown: Vec<(String, String)> = set().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect();
+    let set = || entries.iter().filter(|entry| entry.config_source == FILE_SOURCE);
+    let mut hidden: BTreeSet<&str> =
+        set().filter(|entry| entry.value.is_none()).map(|entry| &*entry.name).collect();
+    let shown: Vec<(String, String)> =
+        set().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect();
     let is_about_hidden = |problem: &Problem| {
-        problem.key.as_ref().is_some_and(|key| !shown.iter().any(|(name, _)| name == key) && set().any(|entry| entry.name == *key))
+        problem.key.as_ref().is_some_and(|key| {
+            !shown.iter().any(|(name, _)| name == key) && set().any(|entry| entry.name == *key)
+        })
     };
     // A hidden key gets a placeholder, so that it counts as set, unless the placeholder is invalid for it.
+    let mut file = Settings::default();
     let problems = loop {
         let placeholders = hidden.iter().map(|name| ((*name).to_owned(), "hidden".to_owned()));
         let pairs: Vec<(String, String)> = shown.iter().cloned().chain(placeholders).collect();
         match NodeConfig::load("", b"", &pairs) {
             Ok(loaded) => {
+                file = loaded.config.settings().clone();
                 let lost = loaded.warnings.into_iter().filter(super::weakens_protection);
                 break loaded.unserved.into_iter().chain(lost).collect();
             }
             Err(problems) => {
                 let before = hidden.len();
-                hidden.retain(|name| !problems.errors.iter().any(|problem| problem.key.as_deref() == Some(name)));
+                hidden.retain(|name| {
+                    !problems.errors.iter().any(|problem| problem.key.as_deref() == Some(name))
+                });
                 if hidden.len() == before {
                     break problems.errors;
                 }
@@ -151,30 +174,52 @@ fn check_broker(findings: &mut Findings, id: i32, entries: &[ConfigEntry], versi
         findings.block(Problem { place: Some(format!("broker {id}")), ..problem });
         is_fine = false;
     }
-    check_stored_settings(findings, &format!("broker {id}"), false, &shown.into_iter().collect(), version);
+    let [cluster, own] = [CLUSTER_SOURCE, BROKER_SOURCE].map(|source| values(entries, source));
+    report_stored(
+        findings,
+        &format!("broker {id}: "),
+        check_stored_settings(&file, &cluster, &own, &[], version.level()),
+    );
     if is_fine {
         findings.good(format_args!("broker {id}: the settings that it shows are supported"));
     }
 }
 
-async fn check_topics(findings: &mut Findings, cluster: &Cluster, version: MetadataVersion) -> Result<(), String> {
-    let metadata = cluster.metadata(None).await.map_err(|error| format!("failed to list the topics: {error}"))?;
+/// Returns the visible values that come from one source.
+fn values(entries: &[ConfigEntry], source: i8) -> BTreeMap<String, String> {
+    let own = entries.iter().filter(|entry| entry.config_source == source);
+    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
+}
+
+async fn check_topics(
+    findings: &mut Findings,
+    cluster: &Cluster,
+    version: MetadataVersion,
+) -> Result<(), String> {
+    let metadata =
+        cluster.metadata(None).await.map_err(|error| format!("failed to list the topics: {error}"))?;
     let replicas: BTreeMap<String, usize> = metadata
         .topics
         .iter()
-        .filter_map(|topic| Some((topic.name.clone()?, topic.partitions.iter().map(|it| it.replica_nodes.len()).min()?)))
+        .filter_map(|topic| {
+            Some((topic.name.clone()?, topic.partitions.iter().map(|it| it.replica_nodes.len()).min()?))
+        })
         .collect();
     let names: Vec<String> = replicas.keys().cloned().collect();
-    let (mut offline, mut read_only) = (Vec::new(), Vec::new());
+    let (mut offline, mut read_only, mut found) = (Vec::new(), Vec::new(), Vec::new());
     for names in names.chunks(TOPICS_PER_REQUEST) {
         let described = Admin::new(cluster).describe_topic_configs(names.to_vec(), None).await;
-        for (topic, entries) in described.map_err(|error| format!("failed to describe the topics: {error}"))? {
+        for (topic, entries) in
+            described.map_err(|error| format!("failed to describe the topics: {error}"))?
+        {
             let entries = entries.map_err(|error| format!("failed to describe topic {topic}: {error}"))?;
-            let own = entries.iter().filter(|entry| entry.config_source == TOPIC_SOURCE);
-            let own = own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect();
-            check_stored_settings(findings, &format!("topic {topic}"), true, &own, version);
+            let (own, none) = (values(&entries, TOPIC_SOURCE), BTreeMap::new());
+            let stored =
+                check_stored_settings(&Settings::default(), &none, &none, &[(&topic, &own)], version.level());
+            found.extend(stored.into_iter().filter(|finding| finding.topic.is_some()));
             let min_isr = entries.iter().find(|entry| entry.name == "min.insync.replicas");
-            let min_isr: usize = min_isr.and_then(|entry| entry.value.as_ref()?.trim().parse().ok()).unwrap_or(1);
+            let min_isr: usize =
+                min_isr.and_then(|entry| entry.value.as_ref()?.trim().parse().ok()).unwrap_or(1);
             match replicas.get(&topic) {
                 Some(1) => offline.push(topic),
                 Some(count) if *count <= min_isr => read_only.push(topic),
@@ -182,15 +227,22 @@ async fn check_topics(findings: &mut Findings, cluster: &Cluster, version: Metad
             }
         }
     }
+    report_stored(findings, "", found);
     for (topics, what) in [
         (offline, "topics with one replica are offline while its node is being migrated"),
-        (read_only, "topics with no more replicas than min.insync.replicas reject acks=all while a node is being migrated"),
+        (
+            read_only,
+            "topics with no more replicas than min.insync.replicas reject acks=all while a node is being migrated",
+        ),
     ] {
         if !topics.is_empty() {
             findings.warn(format_args!("{what}: {}", abbreviate(&topics)));
         }
     }
-    findings.good(format_args!("checked the settings of the {} topics that this principal may describe", names.len()));
+    findings.good(format_args!(
+        "checked the settings of the {} topics that this principal may describe",
+        names.len()
+    ));
     Ok(())
 }
 
@@ -203,14 +255,20 @@ fn steps(view: &View, programs: &BTreeMap<i32, Program>) -> Vec<String> {
     let voters = quorum.members.iter().filter(|member| member.votes).map(|member| member.id);
     let all: BTreeSet<i32> = view.brokers.iter().map(|broker| broker.id).chain(voters).collect();
     let mut ids: Vec<i32> = all.into_iter().filter(|id| programs.get(id) != Some(&Program::Ottla)).collect();
-    ids.stable_sort_by_key(|id| (*id == quorum.leader, votes(*id), broker(*id).and_then(|broker| broker.rack.clone())));
+    ids.stable_sort_by_key(|id| {
+        (*id == quorum.leader, votes(*id), broker(*id).and_then(|broker| broker.rack.clone()))
+    });
     let step = |id: &i32| {
         let controller = if *id == quorum.leader { "active controller" } else { "controller" };
-        let Some(broker) = broker(*id) else { return format!("node {id} ({controller}), unless it already runs Ottla") };
+        let Some(broker) = broker(*id) else {
+            return format!("node {id} ({controller}), unless it already runs Ottla");
+        };
         let roles = if votes(*id) { format!("broker and {controller}") } else { "broker".to_owned() };
         let rack = broker.rack.as_ref().map_or_else(String::new, |rack| format!(", rack {rack}"));
         let release = match programs.get(id) {
-            Some(Program::Apache(level)) => MetadataVersion::from_level(*level).and_then(|it| it.name().split('-').next()),
+            Some(Program::Apache(level)) => {
+                MetadataVersion::from_level(*level).and_then(|it| it.name().split('-').next())
+            }
             _ => None,
         };
         let release = release.map_or_else(String::new, |release| format!(", Apache Kafka {release}"));
@@ -262,7 +320,10 @@ mod tests {
                 max_version_level: *level,
                 min_version_level: *level,
             };
-            let versions = ApiVersionsResponse { finalized_features: levels.iter().map(feature).collect(), ..Default::default() };
+            let versions = ApiVersionsResponse {
+                finalized_features: levels.iter().map(feature).collect(),
+                ..Default::default()
+            };
             let mut findings = Findings::default();
             check_features(&mut findings, &versions);
             findings.lines(false).join("\n")
@@ -296,7 +357,12 @@ mod tests {
                 ..Default::default()
             };
             let mut findings = Findings::default();
-            check_broker(&mut findings, 4, &usual.iter().chain(more).map(entry).collect::<Vec<_>>(), MetadataVersion::LATEST);
+            check_broker(
+                &mut findings,
+                4,
+                &usual.iter().chain(more).map(entry).collect::<Vec<_>>(),
+                MetadataVersion::LATEST,
+            );
             findings.lines(false).join("\n")
         };
         assert!(!text(&[]).contains("error"), "{}", text(&[]));
