@@ -4,6 +4,7 @@
 //! and an opened log can be closed and reopened.
 
 mod frame;
+mod kerberos;
 mod log_files;
 pub mod pack;
 mod properties;
@@ -12,6 +13,7 @@ mod seal;
 mod snapshot;
 
 pub use frame::frame;
+pub use kerberos::{kerberos_files, kerberos_token};
 pub use log_files::log_files;
 pub use properties::properties;
 pub use records::records;

@@ -19,8 +19,15 @@ use crate::schema;
 use crate::tally::Tally;
 
 /// The targets and the longest input of each, in bytes.
-const TARGETS: [(&str, usize); 5] =
-    [("frame", 4096), ("records", 8192), ("log_files", 16384), ("snapshot", 8192), ("properties", 4096)];
+const TARGETS: [(&str, usize); 7] = [
+    ("frame", 4096),
+    ("records", 8192),
+    ("log_files", 16384),
+    ("snapshot", 8192),
+    ("properties", 4096),
+    ("kerberos_token", 4096),
+    ("kerberos_files", 4096),
+];
 
 /// Seconds for each target unless `--seconds` says otherwise.
 const SECONDS: u64 = 20;

@@ -44,6 +44,7 @@ const PURE: &[&str] = &[
     "metadata",
     "controller",
     "security",
+    "kerberos",
 ];
 const IMPURE: &[&str] = &[
     "Instant::now",

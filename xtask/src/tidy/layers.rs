@@ -39,6 +39,7 @@ const PLATFORM_USERS: &[&str] = &[
 const RULES: &[CrateRule] = &[
     rule(BASE, 0, Some(&[])),
     rule(PLATFORM, 0, Some(&[])),
+    rule("ottla-kerberos", 0, Some(&[])),
     rule("ottla-pattern", 0, Some(&[])),
     rule("ottla-records", 0, Some(&[])),
     rule("ottla-protocol", 0, Some(&[])),
@@ -52,7 +53,7 @@ const RULES: &[CrateRule] = &[
     rule("ottla-share", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
     rule("ottla-metadata", 1, Some(&["ottla-protocol"])),
     rule("ottla-config", 1, Some(&["ottla-pattern"])),
-    rule("ottla-security", 1, Some(&["ottla-pattern", "ottla-protocol"])),
+    rule("ottla-security", 1, Some(&["ottla-kerberos", "ottla-pattern", "ottla-protocol"])),
     rule("ottla-replication", 1, Some(&[])),
     rule("ottla-tiering", 1, Some(&["ottla-protocol"])),
     rule(
@@ -86,7 +87,11 @@ const RULES: &[CrateRule] = &[
             "ottla-tiering",
         ]),
     ),
-    rule("ottla-client", 2, Some(&["ottla-config", "ottla-protocol", "ottla-records", "ottla-security"])),
+    rule(
+        "ottla-client",
+        2,
+        Some(&["ottla-config", "ottla-kerberos", "ottla-protocol", "ottla-records", "ottla-security"]),
+    ),
     rule(
         "ottla-controller",
         3,
