@@ -10,6 +10,7 @@ mod handshake;
 mod http;
 pub mod in_flight;
 mod io;
+mod kerberos;
 pub mod overview;
 mod peers;
 mod pending_response;

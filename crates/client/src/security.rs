@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -9,12 +10,13 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ottla_config::SecurityProtocol;
 use ottla_config::text::latin1;
+use ottla_kerberos::{Credential, ErrorKind, KerberosError, SaslClient};
 use ottla_protocol::frame::{LENGTH_BYTES, RequestHead};
 use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_protocol::wire::{Message, Reader, Request};
 use ottla_protocol::{ApiKey, ErrorCode};
-use ottla_security::jaas::Entry;
-use ottla_security::sasl::{Mechanism, oauthbearer, plain, scram};
+use ottla_security::jaas::{Entry, KERBEROS_MODULE};
+use ottla_security::sasl::{SaslMechanism as Mechanism, oauthbearer, plain, scram};
 use ottla_security::stores::Settings;
 use ottla_security::tls;
 use parking_lot::RwLock;
@@ -26,6 +28,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use uuid::Uuid;
 
 use crate::gate::Gate;
+use crate::kerberos::{self, Tickets};
 use crate::properties::PropertiesError;
 use crate::tokens::Tokens;
 
@@ -39,8 +42,8 @@ const MAX_RESPONSE_BYTES: usize = 512 << 10;
 /// The TLS and SASL settings of connections. The default is plaintext without authentication.
 ///
 /// Get one from [`Properties::security`](crate::Properties::security) or [`Security::load`], which read the
-/// key stores with blocking I/O. Clones share the TLS configuration and the cached OAuth token. `Debug` shows
-/// no secrets.
+/// key stores with blocking I/O. Clones share the TLS configuration and the cached OAuth token or Kerberos
+/// tickets. `Debug` shows no secrets.
 #[derive(Clone, Default)]
 pub struct Security {
     protection: Option<Arc<Protection>>,
@@ -62,6 +65,7 @@ enum Login {
         by_token: bool,
     },
     Token(Box<Tokens>),
+    Kerberos(Tickets),
 }
 
 impl Login {
@@ -69,6 +73,7 @@ impl Login {
         match self {
             Login::Password { mechanism, .. } => *mechanism,
             Login::Token(_) => Mechanism::OAuthBearer,
+            Login::Kerberos(_) => Mechanism::Gssapi,
         }
     }
 }
@@ -141,7 +146,7 @@ impl Security {
     pub fn user(&self) -> Option<&str> {
         match self.protection.as_ref()?.login.as_ref()? {
             Login::Password { user, .. } => Some(user),
-            Login::Token(_) => None,
+            Login::Token(_) | Login::Kerberos(_) => None,
         }
     }
 
@@ -170,9 +175,10 @@ impl Security {
         client_id: &str,
     ) -> io::Result<(Protected, i64)> {
         let Some(protection) = &self.protection else { return Ok((Protected::Plain(stream), 0)) };
+        let server = (host, stream.peer_addr()?.ip());
         let Some(tls) = protection.tls.as_ref().map(|tls| tls.read().clone()) else {
             let mut stream = stream;
-            let lifetime_ms = protection.authenticate(&mut stream, client_id).await?;
+            let lifetime_ms = protection.authenticate(&mut stream, server, client_id).await?;
             return Ok((Protected::Plain(stream), lifetime_ms));
         };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
@@ -181,7 +187,7 @@ impl Security {
         let shaken = tls.connect(name, stream).await;
         let mut stream =
             shaken.map_err(|error| io::Error::new(error.kind(), format!("SSL handshake failed: {error}")))?;
-        let lifetime_ms = protection.authenticate(&mut stream, client_id).await?;
+        let lifetime_ms = protection.authenticate(&mut stream, server, client_id).await?;
         Ok((Protected::Tls(Box::new(stream)), lifetime_ms))
     }
 }
@@ -194,6 +200,12 @@ impl Login {
             config_error(format!("sasl.mechanism={name} is not supported: use one of {}", known.join(", ")))
         })?;
         let text = get("sasl.jaas.config").filter(|text| !text.is_empty()).ok_or_else(|| {
+            if mechanism == Mechanism::Gssapi {
+                return config_error(format!(
+                    "sasl.mechanism=GSSAPI needs a Kerberos login: set sasl.jaas.config={KERBEROS_MODULE} required \
+                     useTicketCache=true; (or useKeyTab=true with keyTab and principal), or choose another mechanism"
+                ));
+            }
             config_error(format!("{mechanism} needs a user: set sasl.jaas.config=... required username=\"...\" password=\"...\";"))
         })?;
         let entry =
@@ -202,6 +214,11 @@ impl Login {
             return Tokens::load(entry, get)
                 .map(|tokens| Login::Token(Box::new(tokens)))
                 .map_err(config_error);
+        }
+        if mechanism == Mechanism::Gssapi {
+            let tickets =
+                Tickets::load(&entry, get).map_err(|error| config_error(format!("Kerberos: {error}")))?;
+            return Ok(Login::Kerberos(tickets));
         }
         let option = |key: &str| {
             let value = entry.option(key).filter(|value| !value.is_empty()).map(str::to_owned);
@@ -233,6 +250,10 @@ fn denied(text: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, AuthenticationFailure::new(text))
 }
 
+fn kerberos_error(error: KerberosError) -> io::Error {
+    if error.kind() == ErrorKind::Temporary { io::Error::other(error) } else { denied(error.to_string()) }
+}
+
 fn invalid_exchange(error: impl fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("invalid SASL exchange: {error}"))
 }
@@ -241,6 +262,7 @@ impl Protection {
     async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: &mut S,
+        server: (&str, IpAddr),
         client_id: &str,
     ) -> io::Result<i64> {
         let Some(login) = &self.login else { return Ok(0) };
@@ -266,6 +288,7 @@ impl Protection {
         let (user, password, by_token) = match login {
             Login::Password { user, password, by_token, .. } => (user, password, *by_token),
             Login::Token(tokens) => return exchange.bearer(tokens).await,
+            Login::Kerberos(tickets) => return exchange.kerberos(tickets, server).await,
         };
         let Mechanism::Scram(hash) = mechanism else {
             return Ok(exchange.token(plain::message(user, password)).await?.1);
@@ -309,6 +332,36 @@ impl<S: AsyncRead + AsyncWrite + Unpin> SaslExchange<'_, S> {
         tokens.forget().await;
         self.token(oauthbearer::ACKNOWLEDGED.to_vec()).await?;
         Err(denied(String::from_utf8_lossy(&response)))
+    }
+
+    /// Authenticates with GSSAPI. If the server rejects a cached ticket, the error is one that callers retry, because
+    /// a new ticket may have the server's new key.
+    async fn kerberos(&mut self, tickets: &Tickets, (host, address): (&str, IpAddr)) -> io::Result<i64> {
+        let (ticket, is_cached) = match tickets.cached(host, address) {
+            Some(ticket) => (ticket, true),
+            None => (tickets.fetch(host, address).await.map_err(kerberos_error)?, false),
+        };
+        match self.gssapi(&ticket).await {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                tickets.forget(host);
+                let retried =
+                    |error| io::Error::other(format!("{error}; discarding the cached Kerberos ticket"));
+                Err(if is_cached { retried(error) } else { error })
+            }
+            result => result,
+        }
+    }
+
+    async fn gssapi(&mut self, ticket: &Credential) -> io::Result<i64> {
+        let started = SaslClient::start(ticket, ottla_base::clock::now_ms(), &kerberos::random);
+        let (mut client, mut token) = started.map_err(kerberos_error)?;
+        loop {
+            let (challenge, lifetime_ms) = self.token(token).await?;
+            if client.is_complete() {
+                return Ok(lifetime_ms);
+            }
+            token = client.receive(&challenge).map_err(kerberos_error)?;
+        }
     }
 
     async fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {

@@ -13,9 +13,21 @@ pub const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLogi
 pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 /// The module of OAUTHBEARER.
 pub const OAUTHBEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+/// The module of GSSAPI.
+pub const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
 /// The option names that an error may quote.
-const KNOWN_OPTIONS: [&str; 6] = ["username", "password", "user", "tokenauth", "clientId", "clientSecret"];
+const KNOWN_OPTIONS: [&str; 9] = [
+    "username",
+    "password",
+    "user",
+    "tokenauth",
+    "clientId",
+    "clientSecret",
+    "keyTab",
+    "principal",
+    "ticketCache",
+];
 
 /// A login module and its options. Option values are secret, and never appear in errors or `Debug` output.
 #[derive(Clone, PartialEq, Eq)]

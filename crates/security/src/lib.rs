@@ -10,6 +10,8 @@ mod der;
 pub mod guard;
 pub mod jaas;
 pub mod jvm;
+#[cfg(feature = "kerberos")]
+pub mod kerberos;
 mod principal;
 #[cfg(feature = "tls")]
 mod principal_mapping;

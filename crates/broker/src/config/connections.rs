@@ -10,7 +10,7 @@ use ottla_security::Principal;
 use tracing::warn;
 
 use crate::security::principal::named;
-use crate::security::{certificate_principal, outgoing, renewed};
+use crate::security::{certificate_principal, kerberos, outgoing, renewed};
 use crate::start_error::StartError;
 
 /// The TLS and SASL settings of connections to other nodes, built once at startup.
@@ -31,6 +31,7 @@ impl OutboundSecurity {
         let to_controllers = outgoing(config, controllers, "sasl.mechanism.controller.protocol")?;
         let own = match to_controllers.user() {
             Some(user) => Principal::user(user),
+            None if let Some(own) = kerberos::own_principal(config, controllers)? => own,
             None => certificate_principal(config, controllers)?,
         };
         let to_brokers = outgoing(config, brokers, "sasl.mechanism.inter.broker.protocol")?;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use ottla_protocol::Listener;
 use ottla_security::Principal;
-use ottla_security::sasl::Mechanism;
-use ottla_security::sasl::authenticator::{Authenticator, SaslStep};
+use ottla_security::sasl::SaslMechanism as Mechanism;
+use ottla_security::sasl::authenticator::{Authenticator, AuthenticatorStep};
 use ottla_security::tls::{self, distinguished_name};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -146,7 +146,7 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     loop {
         let frame = frame(thread, stream, ahead, sasl.receive_bytes).await?;
         // SCRAM credentials are in the metadata, which a starting broker has not loaded yet.
-        if matches!(login.mechanism(), Some(Mechanism::Scram(_)))
+        if matches!(login.sasl_mechanism(), Some(Mechanism::Scram(_)))
             && peer.listener == Listener::Broker
             && !services.lifecycle.is_serving()
         {
@@ -156,13 +156,16 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
                 return Err(HandshakeError::Disconnected);
             }
         }
-        if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.mechanism(), &sasl.bearer)
+        if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.sasl_mechanism(), &sasl.bearer)
             && login.pending_failure().is_none()
         {
             bearer.prepare(&frame).await;
         }
+        if let Some(kerberos) = sasl.kerberos.as_ref().filter(|_| login.awaits_ticket()) {
+            kerberos.prepare().await;
+        }
         match sasl_step(&mut login, &frame, (services, thread.now_ms()), sasl, peer) {
-            SaslStep::Versions => {
+            AuthenticatorStep::Versions => {
                 let call = Call::read(thread, peer, &frame);
                 let outcome = call.and_then(|call| forwarding::serve(&call));
                 let Ok(Outcome::Reply(reply)) = outcome else {
@@ -172,13 +175,13 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
                 login.api_versions_sent(reply.bytes.get(8..10) != Some(&[0, 0]));
                 send(stream, &reply.bytes).await?;
             }
-            SaslStep::Answer(response) => send(stream, &response).await?,
-            SaslStep::Welcome { answer: response, who: identity, mechanism, lifetime_ms } => {
+            AuthenticatorStep::Answer(response) => send(stream, &response).await?,
+            AuthenticatorStep::Welcome { answer: response, who: identity, mechanism, lifetime_ms } => {
                 send(stream, &response).await?;
                 let principal = Principal::user(&identity.user).by_token(identity.by_token);
                 return Ok((principal, Login { mechanism, lifetime_ms }));
             }
-            SaslStep::Refused { answer: response, is_late, .. } => {
+            AuthenticatorStep::Refused { answer: response, is_late, .. } => {
                 if is_late {
                     sleep(sasl.failure_delay).await;
                 }

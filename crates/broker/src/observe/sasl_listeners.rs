@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use ottla_security::Principal;
-use ottla_security::sasl::Mechanism;
+use ottla_security::sasl::SaslMechanism as Mechanism;
 use ottla_status::SaslListener;
 use tokio_rustls::rustls::ServerConfig;
 
@@ -61,7 +61,7 @@ impl Services {
                 let is_known = match mechanism {
                     Mechanism::Plain => sasl.passwords.contains_key(user),
                     Mechanism::Scram(hash) => image.scram.get(&(hash.code(), user.to_owned())).is_some(),
-                    Mechanism::OAuthBearer => continue,
+                    _ => continue,
                 };
                 if is_known {
                     known.push(sasl_listener(*mechanism));

@@ -6,10 +6,11 @@ use std::sync::{Arc, LazyLock};
 use ottla_metadata::Image;
 use ottla_metrics::line_budget::sanitize;
 use ottla_protocol::ApiKey;
-use ottla_security::sasl::authenticator::{Authenticator, SaslServerContext, SaslStep};
+use ottla_security::kerberos::Acceptor;
+use ottla_security::sasl::authenticator::{Authenticator, AuthenticatorStep, ListenerContext};
 use ottla_security::sasl::oauthbearer::TokenError;
 use ottla_security::sasl::scram::{Credential, Hash, Keys};
-use ottla_security::sasl::{Identity, Mechanism, Token, Users};
+use ottla_security::sasl::{Identity, SaslMechanism as Mechanism, Token, Users};
 use parking_lot::Mutex;
 use tracing::info;
 use uuid::Uuid;
@@ -18,7 +19,7 @@ use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::{Call, RequestContext};
 use crate::security::issuer::ForwardedToken;
 use crate::security::tokens::DelegationTokens;
-use crate::security::{ListenerSecurity, Sasl};
+use crate::security::{ListenerSecurity, Sasl, kerberos};
 use crate::services::Services;
 
 /// The minimum interval between re-authentications. The first may follow the authentication immediately,
@@ -90,21 +91,25 @@ impl Session {
                 return Ok(None);
             }
             *next_ms = now_ms + MIN_REAUTH_INTERVAL_MS;
-            *again = Some(Authenticator::for_reauthentication(mechanism, &call.context.principal.name));
+            *again = Some(Authenticator::reauthenticating(mechanism, &call.context.principal.name));
         }
         // Only the token waits for keys, not the acknowledgement of its rejection.
         let awaits_token = again.as_ref().is_some_and(|login| {
-            login.mechanism() == Some(Mechanism::OAuthBearer) && login.pending_failure().is_none()
+            login.sasl_mechanism() == Some(Mechanism::OAuthBearer) && login.pending_failure().is_none()
         });
+        let awaits_ticket = again.as_ref().is_some_and(Authenticator::awaits_ticket);
         drop(state);
-        if !awaits_token {
+        if !awaits_token && !awaits_ticket {
             return self.reauthenticate(call).map(Some);
         }
         let (kept, rules) = (call.to_owned_call(), self.listener.current.load_full());
         Ok(Some(Outcome::Exclusive(Box::pin(async move {
             let call = kept.call();
-            if let Some(bearer) = rules.bearer() {
+            if let Some(bearer) = rules.bearer().filter(|_| awaits_token) {
                 bearer.prepare(call.frame()).await;
+            }
+            if let Some(kerberos) = rules.kerberos().filter(|_| awaits_ticket) {
+                kerberos.prepare().await;
             }
             match call.context.session.as_ref().ok_or(UNEXPECTED)?.reauthenticate(&call)? {
                 Outcome::Reply(reply) => Ok(reply),
@@ -121,19 +126,19 @@ impl Session {
         let (Some(login), Some(sasl)) = (&mut state.again, &rules.sasl) else { return Err(UNEXPECTED) };
         let reply = |bytes| Reply { bytes, ..Reply::default() };
         match sasl_step(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
-            SaslStep::Answer(response) => Ok(Outcome::Reply(reply(response))),
-            SaslStep::Welcome { answer: response, mechanism, lifetime_ms, .. } => {
+            AuthenticatorStep::Answer(response) => Ok(Outcome::Reply(reply(response))),
+            AuthenticatorStep::Welcome { answer: response, mechanism, lifetime_ms, .. } => {
                 (state.again, state.login, state.began_ms) = (None, Login { mechanism, lifetime_ms }, now_ms);
                 Ok(Outcome::Reply(reply(response)))
             }
-            SaslStep::Refused { answer: response, is_late: true, .. } if !response.is_empty() => {
+            AuthenticatorStep::Refused { answer: response, is_late: true, .. } if !response.is_empty() => {
                 let delay = sasl.failure_delay;
                 Ok(Outcome::Exclusive(Box::pin(async move {
                     tokio::time::sleep(delay).await;
                     Ok(Reply { last: true, ..reply(response) })
                 })))
             }
-            SaslStep::Refused { .. } | SaslStep::Versions => Err(UNEXPECTED),
+            AuthenticatorStep::Refused { .. } | AuthenticatorStep::Versions => Err(UNEXPECTED),
         }
     }
 }
@@ -187,6 +192,10 @@ impl Users for Credentials<'_> {
         self.forwarded.set(forwarded);
         Ok(identity)
     }
+
+    fn kerberos(&self) -> Option<(&Acceptor, ottla_kerberos::Random<'_>)> {
+        Some((&*self.sasl.kerberos.as_ref()?.acceptor, &kerberos::random))
+    }
 }
 
 fn nonce() -> String {
@@ -201,7 +210,7 @@ pub(crate) fn sasl_step(
     (services, now_ms): (&Services, i64),
     sasl: &Sasl,
     peer: &RequestContext,
-) -> SaslStep {
+) -> AuthenticatorStep {
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
     let users = Credentials { sasl, image, tokens, now_ms, forwarded: Cell::default() };
@@ -217,8 +226,12 @@ pub(crate) fn sasl_step(
     if matches!(reaction, SaslStep::Welcome { .. }) {
         *peer.forwarded_token.lock() = users.forwarded.take();
     }
+    let users = Credentials { sasl, image, tokens, now_ms };
+    let at = ListenerContext::new(&sasl.mechanisms, &users, &nonce, &*DECOY, now_ms);
+    let is_logged = login.pending_failure().is_some();
+    let reaction = login.step(frame, at);
     let why = match &reaction {
-        SaslStep::Refused { why, .. } => Some(why.as_str()),
+        AuthenticatorStep::Refused { why, .. } => Some(why.as_str()),
         _ => login.pending_failure(),
     };
     if let Some(why) = why.filter(|_| !is_logged) {

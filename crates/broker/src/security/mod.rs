@@ -5,6 +5,7 @@
 pub(crate) mod authorizer;
 pub(crate) mod issuer;
 mod jwks;
+pub(crate) mod kerberos;
 pub(crate) mod key_stores;
 pub(crate) mod opa;
 pub(crate) mod plugin_clients;
@@ -20,8 +21,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ottla_client::Security;
 use ottla_config::{Listener, NodeConfig, SecurityProtocol};
-use ottla_security::jaas::{Entry, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
-use ottla_security::sasl::Mechanism;
+use ottla_security::jaas::{Entry, PLAIN_MODULE};
+use ottla_security::sasl::SaslMechanism as Mechanism;
 use ottla_security::stores::KeyStore;
 use ottla_security::tls::{self, ClientAuth};
 use ottla_security::{Principal, PrincipalMapping};
@@ -59,6 +60,8 @@ pub(crate) struct Sasl {
     pub(crate) passwords: HashMap<String, String>,
     /// The token verifier, if OAUTHBEARER is enabled.
     pub(crate) bearer: Option<Bearer>,
+    /// The acceptor of tickets, if GSSAPI is enabled.
+    pub(crate) kerberos: Option<kerberos::Kerberos>,
     /// `sasl.server.max.receive.size`.
     pub(crate) receive_bytes: usize,
     /// `connection.failed.authentication.delay.ms`.
@@ -101,6 +104,7 @@ pub(crate) fn outgoing(
             keys.oauthbearer_value(key)
         }
         "sasl.mechanism" => Some(mechanism.clone()),
+        _ if let ("GSSAPI", Some(value)) = (&*mechanism, keys.borrowed_kerberos_value(key)) => Some(value),
         "sasl.jaas.config" => keys.listener_value(&jaas).map(str::to_owned),
         other => keys.text(other),
     };
@@ -186,6 +190,7 @@ impl ListenerSecurity {
                 listener.name
             );
         }
+        rules.kerberos().inspect(|kerberos| kerberos.warn_of_rc4(&listener.name));
         let current = ArcSwap::from_pointee(rules);
         Ok(Some(Arc::new(ListenerSecurity { listener: listener.clone(), current })))
     }
@@ -225,6 +230,11 @@ impl SecurityConfig {
     /// The verifier of OAUTHBEARER tokens, if that mechanism is enabled.
     pub(crate) fn bearer(&self) -> Option<&Bearer> {
         self.sasl.as_ref()?.bearer.as_ref()
+    }
+
+    /// The acceptor of Kerberos tickets, if GSSAPI is enabled.
+    pub(crate) fn kerberos(&self) -> Option<&kerberos::Kerberos> {
+        self.sasl.as_ref()?.kerberos.as_ref()
     }
 
     /// Starts refreshing the token issuer's keys. Those that `previous` has cached stay valid.
@@ -285,6 +295,7 @@ impl ListenerConfig<'_> {
         let mut mechanisms = Vec::new();
         let mut passwords = HashMap::new();
         let mut bearer = None;
+        let mut kerberos = None;
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let mechanism = Mechanism::of_name(name).ok_or_else(|| {
                 let known: Vec<&str> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
@@ -306,12 +317,11 @@ impl ListenerConfig<'_> {
             if mechanism == Mechanism::OAuthBearer {
                 bearer = Some(self.bearer(entry.as_ref())?);
             }
+            if mechanism == Mechanism::Gssapi {
+                kerberos = Some(self.kerberos(entry.as_ref())?);
+            }
             if let Some(entry) = entry {
-                let module = match mechanism {
-                    Mechanism::Plain => PLAIN_MODULE,
-                    Mechanism::Scram(_) => SCRAM_MODULE,
-                    Mechanism::OAuthBearer => OAUTHBEARER_MODULE,
-                };
+                let module = mechanism.login_module();
                 if entry.module != module {
                     return Err(self.invalid(
                         &key,
@@ -342,6 +352,7 @@ impl ListenerConfig<'_> {
             mechanisms,
             passwords,
             bearer,
+            kerberos,
             receive_bytes: settings.int("sasl.server.max.receive.size").max(0) as usize,
             failure_delay: Duration::from_millis(
                 self.config.sockets.failed_authentication_delay_ms.max(0) as u64

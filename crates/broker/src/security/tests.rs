@@ -1,5 +1,7 @@
 //! Tests loading and validating the security configuration of listeners.
 
+use ottla_security::jaas::SCRAM_MODULE;
+
 use super::*;
 
 const PLAIN: &str = "listener.name.ext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
@@ -29,7 +31,7 @@ fn invalid_settings_are_rejected_with_their_key() {
     let refused =
         |protocol: &str, lines: &str| security(protocol, lines).err().expect("the configuration is rejected");
     let text = refused("SASL_PLAINTEXT", "");
-    assert!(text.contains("sasl.enabled.mechanisms") && text.contains("GSSAPI is not supported"), "{text}");
+    assert!(text.contains("sasl.enabled.mechanisms") && text.contains("GSSAPI has no keytab"), "{text}");
     let text = refused("SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN\n");
     assert!(text.contains("Could not find a 'KafkaServer' or 'ext.KafkaServer' entry"), "{text}");
     // Without the issuer's keys, signatures cannot be verified.

@@ -46,11 +46,18 @@ pub fn properties(file: Option<&str>) -> Result<Properties, Stop> {
     })?;
     let properties = Properties::parse(file, &bytes).map_err(Stop::error)?;
     let mut properties = properties.provided(&ProcessEnvironment).map_err(Stop::error)?;
-    if let Some((key, line)) = elsewhere::client_jaas_config(&properties).map_err(Stop::error)? {
-        properties.set(key, &line);
-    }
+    use_jaas_file(&mut properties)?;
     properties.odd_texts().for_each(|(key, cause)| warn(format!("{file}: {key}: {cause}")));
     Ok(properties)
+}
+
+/// Takes `sasl.jaas.config` from the JAAS file if the properties use SASL and lack that key. [`properties`] does this, so
+/// call it only after adding properties from the command line.
+pub fn use_jaas_file(properties: &mut Properties) -> Result<(), Stop> {
+    if let Some((key, line)) = elsewhere::client_jaas_config(properties).map_err(Stop::error)? {
+        properties.set(key, &line);
+    }
+    Ok(())
 }
 
 /// Connects to `--bootstrap-server`. Errors are returned as exceptions, for tools that format them

@@ -9,7 +9,7 @@ use ottla_config::providers::Outside;
 use ottla_config::settings::Settings;
 use ottla_config::text;
 use ottla_config::value::split_list;
-use ottla_security::jaas::{self, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
+use ottla_security::jaas::{self, KERBEROS_MODULE, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 use ottla_security::jvm::SystemProperties;
 
 /// The files and the environment of this process, and the Kubernetes Secrets and ConfigMaps that its pod may read.
@@ -44,6 +44,7 @@ impl Outside for ProcessEnvironment {
 
 const LOGINS: &str = "java.security.auth.login.config";
 const CONFIG: &str = "sasl.jaas.config";
+const DEFAULT_MECHANISM: &str = "GSSAPI";
 
 /// The properties that `-Dname=value` sets in `KAFKA_OPTS` and the other variables with JVM options.
 pub fn system_properties() -> SystemProperties {
@@ -135,6 +136,7 @@ fn module(mechanism: &str) -> Option<&'static str> {
     match mechanism {
         "PLAIN" => Some(PLAIN_MODULE),
         "OAUTHBEARER" => Some(OAUTHBEARER_MODULE),
+        DEFAULT_MECHANISM => Some(KERBEROS_MODULE),
         _ if mechanism.starts_with("SCRAM-") => Some(SCRAM_MODULE),
         _ => None,
     }
@@ -151,7 +153,7 @@ pub fn client_jaas_config(properties: &Properties) -> Result<Option<(&'static st
     if !logs_in || properties.get(CONFIG).is_some() {
         return Ok(None);
     }
-    let module = properties.get("sasl.mechanism").and_then(module);
+    let module = module(properties.get("sasl.mechanism").map_or(DEFAULT_MECHANISM, str::trim));
     let file = sections()?;
     let entry = module.and_then(|module| file.entry_with_credentials(&["KafkaClient"], module));
     Ok(entry.map(|entry| (CONFIG, entry.line())))
@@ -176,6 +178,7 @@ fn jaas_key(listener: &str, mechanism: &str) -> String {
 /// The SASL listeners, in lower case, with each of their mechanisms that has no `sasl.jaas.config`.
 fn unconfigured(settings: &Settings) -> BTreeSet<(String, String)> {
     let list = |key: &str| settings.raw(key).map(split_list).unwrap_or_default();
+    let mechanisms_of = |key: &str| split_list(settings.raw(key).unwrap_or(DEFAULT_MECHANISM));
     let protocols = list("listener.security.protocol.map");
     let uses_sasl = |name: &str| {
         let mut entries = protocols.iter().filter_map(|entry| entry.split_once(':'));
@@ -187,7 +190,7 @@ fn unconfigured(settings: &Settings) -> BTreeSet<(String, String)> {
         let Some((name, _)) = endpoint.split_once("://") else { continue };
         let name = name.to_lowercase();
         let own = list(&format!("listener.name.{name}.sasl.enabled.mechanisms"));
-        let mechanisms = if own.is_empty() { list("sasl.enabled.mechanisms") } else { own };
+        let mechanisms = if own.is_empty() { mechanisms_of("sasl.enabled.mechanisms") } else { own };
         found.extend(mechanisms.into_iter().map(|mechanism| (name.clone(), mechanism)));
     }
     // The listeners at which this node is a client of other nodes.
@@ -196,7 +199,7 @@ fn unconfigured(settings: &Settings) -> BTreeSet<(String, String)> {
         (to_brokers, "sasl.mechanism.inter.broker.protocol"),
         (list("controller.listener.names"), "sasl.mechanism.controller.protocol"),
     ] {
-        found.extend(names.first().map(|name| name.to_lowercase()).zip(list(key).pop()));
+        found.extend(names.first().map(|name| name.to_lowercase()).zip(mechanisms_of(key).pop()));
     }
     found.retain(|(name, mechanism)| uses_sasl(name) && !settings.is_set(&jaas_key(name, mechanism)));
     found
@@ -263,6 +266,17 @@ mod tests {
             ]
         );
         assert!(lines[1].1.contains("user_b") && lines[2].1.contains("user_a"));
+    }
+
+    #[test]
+    fn kerberos_is_the_default_mechanism() {
+        let text = format!("KafkaServer {{ {KERBEROS_MODULE} required useKeyTab=true; }};");
+        let file = jaas::File::parse(&text, &|_| None).expect("a file");
+        let mut settings = Settings::default();
+        settings.set("listeners", "SASL_SSL://:9092", Origin::Override);
+        settings.set("controller.listener.names", "SASL_PLAINTEXT", Origin::Override);
+        let keys: Vec<String> = of_listeners(&settings, &file).into_iter().map(|(key, _)| key).collect();
+        assert_eq!(keys, ["sasl_plaintext", "sasl_ssl"].map(|listener| jaas_key(listener, "GSSAPI")));
     }
 
     #[test]

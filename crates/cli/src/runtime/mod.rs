@@ -20,7 +20,9 @@ use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
-pub use connect::{connect, connect_controllers, connect_either, open, open_either, properties};
+pub use connect::{
+    connect, connect_controllers, connect_either, open, open_either, properties, use_jaas_file,
+};
 pub use exception::{Reason, ToolException};
 pub use explain::{causes, failure};
 pub use lines::{deprecated, java_list, log, table, warn};

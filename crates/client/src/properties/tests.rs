@@ -47,7 +47,7 @@ fn complaints_are_worded_as_kafka_words_them() {
     );
     assert!(
         problem("security.protocol", "SASL_SSL", Role::Admin)
-            .contains("sasl.mechanism=GSSAPI is not supported")
+            .contains("sasl.mechanism=GSSAPI needs a Kerberos login")
     );
 }
 

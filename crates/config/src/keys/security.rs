@@ -26,17 +26,17 @@ keys! {
     Password "sasl.jaas.config" = null, Any, Medium, PerBroker, Served,
         "Login module and its options, in JAAS file syntax.";
     String "sasl.kerberos.kinit.cmd" = "/usr/bin/kinit", Any, Medium, PerBroker,
-        NoEffect("Kerberos is not supported"),
+        NoEffect("tickets are renewed without kinit"),
         "Path of the Kerberos kinit command.";
-    Long "sasl.kerberos.min.time.before.relogin" = "60000", Any, Medium, PerBroker, Later("Kerberos"),
+    Long "sasl.kerberos.min.time.before.relogin" = "60000", Any, Medium, PerBroker, Served,
         "Minimum time in ms between attempts to renew a Kerberos ticket.";
-    List "sasl.kerberos.principal.to.local.rules" = "DEFAULT", ANY_LIST, Medium, PerBroker, Later("Kerberos"),
+    List "sasl.kerberos.principal.to.local.rules" = "DEFAULT", ANY_LIST, Medium, PerBroker, Served,
         "Rules that map Kerberos principals to user names.";
-    String "sasl.kerberos.service.name" = null, Any, Medium, PerBroker, Later("Kerberos"),
+    String "sasl.kerberos.service.name" = null, Any, Medium, PerBroker, Served,
         "Kerberos service name of the brokers.";
-    Double "sasl.kerberos.ticket.renew.jitter" = "0.05", Any, Medium, PerBroker, Later("Kerberos"),
+    Double "sasl.kerberos.ticket.renew.jitter" = "0.05", Any, Medium, PerBroker, Served,
         "Random jitter, as a fraction, added to the ticket renewal time.";
-    Double "sasl.kerberos.ticket.renew.window.factor" = "0.8", Any, Medium, PerBroker, Later("Kerberos"),
+    Double "sasl.kerberos.ticket.renew.window.factor" = "0.8", Any, Medium, PerBroker, Served,
         "Fraction of a Kerberos ticket's lifetime after which it is renewed.";
     Class "sasl.login.callback.handler.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
         "Java class that handles SASL login callbacks. The OAUTHBEARER classes of Kafka and Strimzi are built in.";

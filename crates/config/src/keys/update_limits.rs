@@ -34,9 +34,11 @@ pub const UPDATE_LIMITS: &[(&str, &str, &str)] = &[
         "a dynamic update applies to new incoming connections, but the node's own credentials for \
          connecting to other nodes come from the properties file",
     ),
-    (
-        "sasl.mechanism.inter.broker.protocol",
-        "restart",
-        "a dynamic update is accepted but ignored, so edit the properties file",
-    ),
+    ("sasl.kerberos.min.time.before.relogin", "restart", IGNORED),
+    ("sasl.kerberos.service.name", "restart", IGNORED),
+    ("sasl.kerberos.ticket.renew.jitter", "restart", IGNORED),
+    ("sasl.kerberos.ticket.renew.window.factor", "restart", IGNORED),
+    ("sasl.mechanism.inter.broker.protocol", "restart", IGNORED),
 ];
+
+const IGNORED: &str = "a dynamic update is accepted but ignored, so edit the properties file";

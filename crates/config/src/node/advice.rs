@@ -396,7 +396,7 @@ fn is_supported_class(key: &str, class: &str) -> bool {
 fn listener_security_error(settings: &Settings, listener: &Listener) -> Option<Problem> {
     const MAP: &str = "listener.security.protocol.map";
     const MECHANISMS: &str = "sasl.enabled.mechanisms";
-    const SERVED: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
+    const SERVED: [&str; 5] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
     let (name, protocol, word) = (&listener.name, listener.protocol, listener.protocol.name());
     let own = |key: &str| format!("listener.name.{}.{key}", name.to_lowercase());
     let set = |key: &str| settings.raw(&own(key)).or_else(|| settings.raw(key)).map(java_trim);

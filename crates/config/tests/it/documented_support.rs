@@ -12,7 +12,7 @@ use crate::keys_doc;
 ///
 /// Before adding one, check that the value is read from the current configuration on each use, or is passed on by
 /// `reconfigure_broker` in the broker's metadata publisher.
-const RELOADED: [&str; 30] = [
+const RELOADED: [&str; 31] = [
     "cordoned.log.dirs",
     "errors.deadletterqueue.",
     "follower.fetch.last.tiered.offset.enable",
@@ -40,6 +40,7 @@ const RELOADED: [&str; 30] = [
     "remote.log.manager.follower.thread.pool.size",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "sasl.enabled.mechanisms",
+    "sasl.kerberos.principal.to.local.rules",
     "ssl.",
     "transaction.partition.verification.enable",
     "unclean.leader.election.enable",

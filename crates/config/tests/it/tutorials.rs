@@ -451,8 +451,8 @@ fn duplicates_and_unknown_keys_are_warned() {
     assert_eq!(loaded.config.topics.partitions, 9);
     warns(&loaded, "num.partitions is set again in line");
     warns(&loaded, "unknown key my.own.thing");
-    let loaded = good(&server(&["sasl.kerberos.service.name=kafka"]));
-    warns(&loaded, "sasl.kerberos.service.name is accepted and waits for Kerberos");
+    let loaded = good(&server(&["controller.performance.sample.period.ms=1000"]));
+    warns(&loaded, "controller.performance.sample.period.ms is accepted and waits for slow controller");
     let loaded = good(&server(&["queued.max.requests=9"]));
     warns(&loaded, "queued.max.requests is accepted and has no effect");
     let secret = good(&server(&["my.password=hunter2"]));

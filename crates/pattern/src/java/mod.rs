@@ -98,6 +98,18 @@ impl JavaPattern {
     /// # Errors
     /// [`PatternError::TooCostly`], and [`PatternError::Replacement`] if there is a match.
     pub fn replace_all(&self, text: &str, replacement: &str) -> Result<String, PatternError> {
+        self.replace(text, replacement, true)
+    }
+
+    /// As [`JavaPattern::replace_all`] for the first match only, like `Matcher.replaceFirst`.
+    ///
+    /// # Errors
+    /// As [`JavaPattern::replace_all`].
+    pub fn replace_first(&self, text: &str, replacement: &str) -> Result<String, PatternError> {
+        self.replace(text, replacement, false)
+    }
+
+    fn replace(&self, text: &str, replacement: &str, repeats: bool) -> Result<String, PatternError> {
         let search = &self.program(text)?.search;
         let (mut out, mut copied, mut from) = (String::new(), 0, 0);
         while from <= text.len() {
@@ -109,6 +121,9 @@ impl JavaPattern {
             let group = |number| found.get(number).map_or("", |group| group.as_str());
             replacement::expand(replacement, self, group, &mut out)?;
             copied = whole.end;
+            if !repeats {
+                break;
+            }
             // Unlike Rust's engines, Java also finds an empty match directly after a non-empty one.
             let step =
                 if whole.is_empty() { text[copied..].chars().next().map_or(1, char::len_utf8) } else { 0 };

@@ -170,6 +170,7 @@ pub(crate) fn configured(
     }
     let group = groups.first().map(|group| (*group).to_owned());
     file.extend(&extra);
+    runtime::use_jaas_file(&mut file)?;
     Ok((file, group))
 }
 

@@ -219,6 +219,7 @@ fn producer_properties(found: &ParsedOptions) -> Result<Properties, Stop> {
     for (key, value) in jopt::key_values(&found.either("command-property", "producer-property")) {
         properties.set(&key, &value);
     }
+    runtime::use_jaas_file(&mut properties)?;
     let compression = match found.has("compression-codec") {
         true => found.value("compression-codec").filter(|codec| !codec.is_empty()).unwrap_or("gzip"),
         false => "none",

@@ -4,6 +4,8 @@
 //! The client sends ApiVersions (optional), SaslHandshake, and then SASL tokens. Tokens are wrapped in
 //! SaslAuthenticate requests, or sent raw after a version 0 handshake.
 
+#[cfg(feature = "kerberos")]
+use ottla_kerberos::{ErrorKind, SaslServer, ServerStep};
 use ottla_protocol::frame::{RequestHead, ResponseFrame};
 use ottla_protocol::messages::{
     ApiVersionsResponse, SaslAuthenticateRequestView, SaslAuthenticateResponse, SaslHandshakeRequestView,
@@ -12,13 +14,18 @@ use ottla_protocol::messages::{
 use ottla_protocol::wire::{Message, View};
 use ottla_protocol::{ApiKey, ErrorCode};
 
-use super::{AuthenticationError, Identity, Mechanism, Users, oauthbearer, plain, scram};
+use super::{AuthenticationError, Identity, SaslMechanism, Users, oauthbearer, plain, scram};
+
+mod released;
+
+pub use released::{SaslServerContext, SaslStep};
 
 /// The listener's SASL configuration, credentials, randomness and time, supplied for each step.
 #[derive(Clone, Copy)]
-pub struct SaslServerContext<'a> {
+#[non_exhaustive]
+pub struct ListenerContext<'a> {
     /// The enabled mechanisms, each with its `connections.max.reauth.ms`. 0 means no limit.
-    pub mechanisms: &'a [(Mechanism, i64)],
+    pub mechanisms: &'a [(SaslMechanism, i64)],
     /// The credential store.
     pub users: &'a dyn Users,
     /// Returns a fresh, unpredictable alphanumeric nonce on each call.
@@ -29,21 +36,36 @@ pub struct SaslServerContext<'a> {
     pub now_ms: i64,
 }
 
-/// The action that the caller must take after [`Authenticator::receive`].
+impl<'a> ListenerContext<'a> {
+    /// Creates a context from its fields.
+    #[must_use]
+    pub fn new(
+        mechanisms: &'a [(SaslMechanism, i64)],
+        users: &'a dyn Users,
+        nonce: &'a dyn Fn() -> String,
+        decoy: &'a [u8],
+        now_ms: i64,
+    ) -> ListenerContext<'a> {
+        ListenerContext { mechanisms, users, nonce, decoy, now_ms }
+    }
+}
+
+/// The action that the caller must take after [`Authenticator::step`].
 #[derive(Debug, PartialEq, Eq)]
-pub enum SaslStep {
+// Exhaustive: the caller must act on every step, so a new one could not be ignored.
+pub enum AuthenticatorStep {
     /// The frame is an ApiVersions request. Respond as usual, then call [`Authenticator::api_versions_sent`].
     Versions,
     /// Send this frame and wait for the client's next one.
     Answer(Vec<u8>),
     /// Authentication succeeded.
     Welcome {
-        /// The final frame to send.
+        /// The final frame to send. May be empty.
         answer: Vec<u8>,
         /// The authenticated identity.
         who: Identity,
         /// The mechanism that was used.
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         /// The session lifetime in milliseconds, after which the client must re-authenticate. `None` means no
         /// limit.
         lifetime_ms: Option<i64>,
@@ -62,13 +84,13 @@ pub enum SaslStep {
 
 /// The state machine of one authentication or re-authentication on one connection.
 ///
-/// Pass each frame to [`Authenticator::receive`] until it returns [`SaslStep::Welcome`] or
-/// [`SaslStep::Refused`]. It does no I/O.
+/// Pass each frame to [`Authenticator::step`] until it returns [`AuthenticatorStep::Welcome`] or
+/// [`AuthenticatorStep::Refused`]. It does no I/O.
 #[derive(Debug)]
 pub struct Authenticator {
     state: State,
     /// On re-authentication, the previous mechanism and user. Neither may change.
-    previous: Option<(Mechanism, String)>,
+    previous: Option<(SaslMechanism, String)>,
 }
 
 #[derive(Debug)]
@@ -84,25 +106,60 @@ enum MechanismState {
     Plain,
     Scram(scram::Hash, scram::Server),
     Bearer(oauthbearer::Server),
+    #[cfg(feature = "kerberos")]
+    Gssapi(Box<SaslServer>),
 }
 
 impl MechanismState {
-    fn mechanism(&self) -> Mechanism {
+    fn mechanism(&self) -> SaslMechanism {
         match self {
-            MechanismState::Plain => Mechanism::Plain,
-            MechanismState::Scram(hash, _) => Mechanism::Scram(*hash),
-            MechanismState::Bearer(_) => Mechanism::OAuthBearer,
+            MechanismState::Plain => SaslMechanism::Plain,
+            MechanismState::Scram(hash, _) => SaslMechanism::Scram(*hash),
+            MechanismState::Bearer(_) => SaslMechanism::OAuthBearer,
+            #[cfg(feature = "kerberos")]
+            MechanismState::Gssapi(_) => SaslMechanism::Gssapi,
         }
     }
 }
 
-impl SaslServerContext<'_> {
+impl ListenerContext<'_> {
     /// Returns the session lifetime: the listener's limit or the credential's remaining lifetime, whichever
     /// is shorter.
-    fn lifetime_ms(&self, mechanism: Mechanism, identity: &Identity) -> Option<i64> {
+    fn lifetime_ms(&self, mechanism: SaslMechanism, identity: &Identity) -> Option<i64> {
         let max_lifetime = self.mechanisms.iter().find(|(known, _)| *known == mechanism).map(|(_, ms)| *ms);
         let left = identity.expires_ms.map(|end| (end - self.now_ms).max(0));
         max_lifetime.filter(|ms| *ms > 0).into_iter().chain(left).min()
+    }
+}
+
+/// A mechanism's failure, and whether a new attempt with the same credentials may succeed.
+struct Failure {
+    error: AuthenticationError,
+    is_temporary: bool,
+}
+
+impl From<AuthenticationError> for Failure {
+    fn from(error: AuthenticationError) -> Failure {
+        Failure { error, is_temporary: false }
+    }
+}
+
+#[cfg(feature = "kerberos")]
+impl From<ottla_kerberos::KerberosError> for Failure {
+    /// The client sees only the causes that reveal nothing about the service's keys or rules.
+    fn from(error: ottla_kerberos::KerberosError) -> Failure {
+        let (kind, kept) = (error.kind(), error.to_string());
+        let told = match kind {
+            ErrorKind::EncryptionType | ErrorKind::ClockSkew | ErrorKind::StaleTicket => {
+                format!("Authentication failed with SASL mechanism GSSAPI: {kept}")
+            }
+            _ => "Authentication failed during authentication due to invalid credentials with SASL mechanism GSSAPI"
+                .to_owned(),
+        };
+        Failure {
+            error: AuthenticationError::Both { told, kept },
+            is_temporary: kind == ErrorKind::Temporary,
+        }
     }
 }
 
@@ -137,8 +194,8 @@ impl ResponseTarget {
     }
 }
 
-fn fail(answer: Vec<u8>, why: impl Into<String>) -> SaslStep {
-    SaslStep::Refused { answer, why: why.into(), is_late: false }
+fn fail(answer: Vec<u8>, why: impl Into<String>) -> AuthenticatorStep {
+    AuthenticatorStep::Refused { answer, why: why.into(), is_late: false }
 }
 
 impl Default for Authenticator {
@@ -151,14 +208,14 @@ impl Authenticator {
     /// Starts re-authentication of an authenticated connection (KIP-368). The first frame must be
     /// SaslHandshake.
     #[must_use]
-    pub fn for_reauthentication(mechanism: Mechanism, user: &str) -> Authenticator {
+    pub fn reauthenticating(mechanism: SaslMechanism, user: &str) -> Authenticator {
         let previous = Some((mechanism, user.to_owned()));
         Authenticator { state: State::Begin { may_ask_versions: false }, previous }
     }
 
     /// Returns the mechanism, once the client has chosen it.
     #[must_use]
-    pub fn mechanism(&self) -> Option<Mechanism> {
+    pub fn sasl_mechanism(&self) -> Option<SaslMechanism> {
         match &self.state {
             State::Tokens { machine, .. } => Some(machine.mechanism()),
             State::Begin { .. } | State::Over => None,
@@ -175,14 +232,21 @@ impl Authenticator {
         }
     }
 
-    /// Records that the response to [`SaslStep::Versions`] was sent. The client may repeat ApiVersions only
+    /// Returns whether the next frame should have a Kerberos ticket. The caller may reload the keytab first.
+    #[cfg(feature = "kerberos")]
+    #[must_use]
+    pub fn awaits_ticket(&self) -> bool {
+        matches!(&self.state, State::Tokens { machine: MechanismState::Gssapi(server), .. } if server.awaits_ticket())
+    }
+
+    /// Records that the response to [`AuthenticatorStep::Versions`] was sent. The client may repeat ApiVersions only
     /// after an error.
     pub fn api_versions_sent(&mut self, is_error: bool) {
         self.state = State::Begin { may_ask_versions: is_error };
     }
 
     /// Processes the next frame, given without its length prefix.
-    pub fn receive(&mut self, frame: &[u8], at: SaslServerContext<'_>) -> SaslStep {
+    pub fn step(&mut self, frame: &[u8], at: ListenerContext<'_>) -> AuthenticatorStep {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Begin { may_ask_versions } => self.begin(frame, may_ask_versions, at),
             State::Tokens { machine, is_bare: true } => {
@@ -192,15 +256,19 @@ impl Authenticator {
                     [&length.to_be_bytes()[..], &token].concat()
                 };
                 match self.token(machine, true, frame, at) {
-                    Ok((answer, None)) => SaslStep::Answer(framed(answer)),
+                    Ok((answer, None)) => AuthenticatorStep::Answer(framed(answer)),
                     Ok((answer, Some(who))) => {
                         let lifetime_ms = at.lifetime_ms(mechanism, &who);
-                        SaslStep::Welcome { answer: framed(answer), who, mechanism, lifetime_ms }
+                        // GSSAPI ends with the client's token, and the other mechanisms with the server's.
+                        let answer = if mechanism.ends_with_client() { Vec::new() } else { framed(answer) };
+                        AuthenticatorStep::Welcome { answer, who, mechanism, lifetime_ms }
                     }
                     // Raw tokens cannot carry an error message.
-                    Err(denied) => {
-                        SaslStep::Refused { answer: Vec::new(), why: denied.to_string(), is_late: true }
-                    }
+                    Err(Failure { error, .. }) => AuthenticatorStep::Refused {
+                        answer: Vec::new(),
+                        why: error.to_string(),
+                        is_late: true,
+                    },
                 }
             }
             State::Tokens { machine, is_bare: false } => self.authenticate(frame, machine, at),
@@ -208,7 +276,7 @@ impl Authenticator {
         }
     }
 
-    fn begin(&mut self, frame: &[u8], may_ask_versions: bool, at: SaslServerContext<'_>) -> SaslStep {
+    fn begin(&mut self, frame: &[u8], may_ask_versions: bool, at: ListenerContext<'_>) -> AuthenticatorStep {
         let Ok((head, body)) = RequestHead::read(frame) else {
             return fail(
                 Vec::new(),
@@ -218,7 +286,7 @@ impl Authenticator {
         };
         let to = ResponseTarget { api: head.api, version: head.version, correlation_id: head.correlation_id };
         match head.api {
-            ApiKey::ApiVersions if may_ask_versions => return SaslStep::Versions,
+            ApiKey::ApiVersions if may_ask_versions => return AuthenticatorStep::Versions,
             ApiKey::SaslHandshake if head.api.info().serves(head.version, false) => {}
             other => {
                 let why = format!("Unexpected Kafka request of type {} during SASL handshake.", other.name());
@@ -242,15 +310,22 @@ impl Authenticator {
             return fail(to.with(&SaslHandshakeResponse { error_code, mechanisms }), why);
         };
         let machine = match mechanism {
-            Mechanism::Plain => MechanismState::Plain,
-            Mechanism::Scram(hash) => MechanismState::Scram(hash, scram::Server::new(hash, (at.nonce)())),
-            Mechanism::OAuthBearer => MechanismState::Bearer(oauthbearer::Server::default()),
+            SaslMechanism::Plain => MechanismState::Plain,
+            SaslMechanism::Scram(hash) => MechanismState::Scram(hash, scram::Server::new(hash, (at.nonce)())),
+            SaslMechanism::OAuthBearer => MechanismState::Bearer(oauthbearer::Server::default()),
+            #[cfg(feature = "kerberos")]
+            SaslMechanism::Gssapi => MechanismState::Gssapi(Box::default()),
         };
         self.state = State::Tokens { machine, is_bare: head.version == 0 };
-        SaslStep::Answer(to.with(&SaslHandshakeResponse { error_code: 0, mechanisms }))
+        AuthenticatorStep::Answer(to.with(&SaslHandshakeResponse { error_code: 0, mechanisms }))
     }
 
-    fn authenticate(&mut self, frame: &[u8], machine: MechanismState, at: SaslServerContext<'_>) -> SaslStep {
+    fn authenticate(
+        &mut self,
+        frame: &[u8],
+        machine: MechanismState,
+        at: ListenerContext<'_>,
+    ) -> AuthenticatorStep {
         let mechanism = machine.mechanism();
         let Ok((head, body)) = RequestHead::read(frame) else {
             return fail(Vec::new(), "malformed request during SASL authentication");
@@ -275,11 +350,15 @@ impl Authenticator {
                     ..Default::default()
                 });
                 match who {
-                    Some(who) => SaslStep::Welcome { answer, who, mechanism, lifetime_ms },
-                    None => SaslStep::Answer(answer),
+                    Some(who) => AuthenticatorStep::Welcome { answer, who, mechanism, lifetime_ms },
+                    None => AuthenticatorStep::Answer(answer),
                 }
             }
-            Err(denied) => {
+            // Clients retry after a closed connection, but not after an error response.
+            Err(Failure { error, is_temporary: true }) => {
+                AuthenticatorStep::Refused { answer: Vec::new(), why: error.to_string(), is_late: true }
+            }
+            Err(Failure { error: denied, .. }) => {
                 let again = if self.previous.is_some() { "re-" } else { "" };
                 let client_message = match &denied {
                     AuthenticationError::Told(text) | AuthenticationError::Both { told: text, .. } => {
@@ -294,7 +373,7 @@ impl Authenticator {
                     error_message: Some(client_message),
                     ..Default::default()
                 });
-                SaslStep::Refused { answer, why: denied.to_string(), is_late: true }
+                AuthenticatorStep::Refused { answer, why: denied.to_string(), is_late: true }
             }
         }
     }
@@ -306,12 +385,13 @@ impl Authenticator {
         machine: MechanismState,
         is_bare: bool,
         token: &[u8],
-        at: SaslServerContext<'_>,
-    ) -> Result<(Vec<u8>, Option<Identity>), AuthenticationError> {
+        at: ListenerContext<'_>,
+    ) -> Result<(Vec<u8>, Option<Identity>), Failure> {
         if self.previous.as_ref().is_some_and(|(previous, _)| *previous != machine.mechanism()) {
             return Err(AuthenticationError::Kept(
                 "the client changed its SASL mechanism during re-authentication",
-            ));
+            )
+            .into());
         }
         let (token, identity) = match machine {
             MechanismState::Plain => (Vec::new(), Identity::of(plain::verify(token, at.users)?)),
@@ -332,12 +412,27 @@ impl Authenticator {
                 }
                 oauthbearer::Step::Done(identity) => (Vec::new(), identity),
             },
+            #[cfg(feature = "kerberos")]
+            MechanismState::Gssapi(mut server) => {
+                let (acceptor, random) =
+                    at.users.kerberos().ok_or(AuthenticationError::Kept("Kerberos is not configured"))?;
+                match acceptor.receive(&mut server, token, at.now_ms, random)? {
+                    ServerStep::Challenge(token) => {
+                        self.state = State::Tokens { machine: MechanismState::Gssapi(server), is_bare };
+                        return Ok((token, None));
+                    }
+                    ServerStep::Complete(client) => {
+                        (Vec::new(), Identity::of(acceptor.rules().user(&client)?))
+                    }
+                }
+            }
         };
         match &self.previous {
             Some((_, previous)) if *previous != identity.user => Err(AuthenticationError::Told(format!(
                 "Cannot change principals during re-authentication from User.{previous}: User.{}",
                 identity.user
-            ))),
+            ))
+            .into()),
             _ => Ok((token, Some(identity))),
         }
     }

@@ -1,6 +1,7 @@
 //! SASL authentication: a state machine for each mechanism, and the Kafka protocol exchange around them.
 
 pub mod authenticator;
+mod mechanism;
 pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
@@ -9,9 +10,10 @@ use std::fmt;
 
 use thiserror::Error;
 
+pub use mechanism::SaslMechanism;
 use scram::Hash;
 
-/// A supported SASL mechanism.
+/// A SASL mechanism with passwords or tokens. Its successor [`SaslMechanism`] also has GSSAPI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Mechanism {
     /// PLAIN (RFC 4616). It sends the password in clear text, so use it only over TLS.
@@ -23,7 +25,7 @@ pub enum Mechanism {
 }
 
 impl Mechanism {
-    /// All supported mechanisms.
+    /// All mechanisms of this type.
     pub const ALL: [Mechanism; 4] = [
         Mechanism::Plain,
         Mechanism::Scram(Hash::Sha256),
@@ -93,6 +95,12 @@ pub trait Users {
     fn bearer(&self, _token: &str, _now_ms: i64) -> Result<Identity, oauthbearer::TokenError> {
         let why = "OAUTHBEARER token validation is not configured".to_owned();
         Err(oauthbearer::TokenError { why, scope: None, unknown_key: false })
+    }
+
+    /// Returns the acceptor of Kerberos tickets, and a source of random keys. Without them, GSSAPI always fails.
+    #[cfg(feature = "kerberos")]
+    fn kerberos(&self) -> Option<(&crate::kerberos::Acceptor, ottla_kerberos::Random<'_>)> {
+        None
     }
 }
 

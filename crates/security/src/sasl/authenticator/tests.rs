@@ -1,5 +1,6 @@
 //! SASL exchanges, compared byte for byte with Apache Kafka 4.3.1.
 
+use super::super::Mechanism;
 use super::super::scram::{Credential, Hash};
 use super::*;
 
