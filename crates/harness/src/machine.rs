@@ -28,6 +28,8 @@ pub enum Need {
     /// Go 1.26 or newer, for the latest franz-go.
     NewerGo,
     Kcat,
+    /// The KDC and tools of MIT Kerberos, and the GSSAPI module of Cyrus SASL for kcat.
+    Kerberos,
     Jq,
     /// Chromium or Chrome.
     Chromium,
@@ -95,6 +97,9 @@ impl Need {
             Need::Jq => "jq (apt-get install jq)",
             Need::Nginx => "nginx (apt-get install nginx)",
             Need::Kcat => "kcat (apt-get install kcat)",
+            Need::Kerberos => {
+                "MIT Kerberos (apt-get install krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit)"
+            }
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
             Need::Namespaces => {
@@ -144,6 +149,7 @@ impl Need {
                 .or_else(|| Some(PathBuf::from("/usr/sbin/nginx")).filter(|path| path.is_file()))
                 .or_else(|| install("nginx")),
             Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(|| install("kcat")),
+            Need::Kerberos => kerberos(),
             Need::Chromium => ["chromium", "google-chrome", "chromium-browser"]
                 .into_iter()
                 .find_map(on_path)
@@ -288,6 +294,23 @@ fn creates_sandbox() -> Option<PathBuf> {
 fn has_xfs() -> bool {
     let listed = std::fs::read_to_string("/proc/filesystems").is_ok_and(|all| all.contains("\txfs"));
     listed || process::checked(Command::new("modprobe").args(["--dry-run", "xfs"]), SHORT).is_ok()
+}
+
+/// Returns the path of `kinit` if every part of MIT Kerberos is there, or can be installed.
+fn kerberos() -> Option<PathBuf> {
+    let module = format!("/usr/lib/{}-linux-gnu/sasl2/libgssapiv2.so", std::env::consts::ARCH);
+    for (package, file) in [
+        ("krb5-kdc", "/usr/sbin/krb5kdc"),
+        ("krb5-admin-server", "/usr/sbin/kadmin.local"),
+        ("krb5-user", "/usr/bin/kinit"),
+        ("libsasl2-modules-gssapi-mit", &module),
+    ] {
+        if !Path::new(file).exists() {
+            // `on_path` returns an absolute path as it is.
+            install_from(package, file)?;
+        }
+    }
+    on_path("kinit")
 }
 
 /// Installs a program from the Debian package of the same name.

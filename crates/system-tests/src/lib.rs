@@ -15,6 +15,7 @@ mod fuzz;
 mod guide;
 mod issuer;
 mod it;
+mod kdc;
 mod librdkafka;
 mod peers;
 mod ports;

@@ -111,6 +111,8 @@ pub struct Site {
     /// A dynamic quorum, formatted with `--standalone`, in place of `controller.quorum.voters`.
     pub dynamic: bool,
     pub settings: Vec<(String, String)>,
+    /// Environment variables of the node's process.
+    pub environment: Vec<(String, String)>,
     /// JVM flags, if the node runs Apache Kafka.
     jvm: &'static [&'static str],
 }
@@ -121,7 +123,15 @@ impl Site {
         let dir = process::target().join("system-tests").join(name);
         process::empty_dir(&dir)?;
         let [port, controller_port] = free_ports()?;
-        Ok(Site { dir, port, controller_port, dynamic: false, settings: Vec::new(), jvm: HEAP_OF_SERVER })
+        Ok(Site {
+            dir,
+            port,
+            controller_port,
+            dynamic: false,
+            settings: Vec::new(),
+            environment: Vec::new(),
+            jvm: HEAP_OF_SERVER,
+        })
     }
 
     /// Tunes the JVM for a short-lived node whose speed is not measured: a small heap and no optimizing
@@ -237,7 +247,7 @@ impl Server {
     pub fn start_within(system: System, site: &Site, limit: Duration) -> Result<Server> {
         site.format(system)?;
         let mut command = system.server(site.jvm)?;
-        command.arg(site.properties()).current_dir(&site.dir);
+        command.arg(site.properties()).current_dir(&site.dir).envs(site.environment.iter().cloned());
         process::log_to(&mut command, &site.dir.join("server.log"))?;
         let start = Instant::now();
         let process = Process::start(command).with_context(|| format!("cannot start {}", system.name()))?;

@@ -18,6 +18,7 @@ mod frames;
 mod grpc;
 mod images;
 mod isolation;
+mod kerberos;
 mod kubernetes;
 mod logins;
 mod logs;
@@ -114,6 +115,7 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("logins", logins::run, logins::NEEDS),
     group("oauth", oauth::run, oauth::NEEDS),
     group("revocation", revocation::run, revocation::NEEDS),
+    group("kerberos", kerberos::run, kerberos::NEEDS),
     group("consumer-groups", consumer_groups::run, consumer_groups::NEEDS),
     group("share-groups", share_groups::run, share_groups::NEEDS),
     group("fixtures", fixtures::run, fixtures::NEEDS),
@@ -209,6 +211,7 @@ const SETS: &[(&str, &[&str])] = &[
             "logins",
             "oauth",
             "revocation",
+            "kerberos",
             "cases",
             "share-groups",
             "streams-groups",
