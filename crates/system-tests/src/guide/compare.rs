@@ -188,8 +188,11 @@ fn bare(language: &str, text: &str) -> Vec<String> {
 
 /// Returns the targets of a page's links within this repository.
 fn targets(text: &str) -> impl Iterator<Item = &str> {
-    let targets =
-        text.match_indices("](").map(|(at, _)| text[at + 2..].split(')').next().unwrap_or_default());
+    // A Kerberos rule such as `RULE:[1:$1](a.*)` is not a link.
+    let is_rule =
+        move |at: usize| text[..at].rsplit_once('[').is_some_and(|(before, _)| before.ends_with("RULE:"));
+    let links = text.match_indices("](").filter(move |(at, _)| !is_rule(*at));
+    let targets = links.map(|(at, _)| text[at + 2..].split(')').next().unwrap_or_default());
     targets.filter(|target| !target.contains("://"))
 }
 
