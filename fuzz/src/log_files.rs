@@ -68,7 +68,11 @@ pub fn log_files(input: &[u8]) {
     }
     let again = OpenOptions { clean: true, recovery_point: end, log_start: start, ..options };
     let (log, _) = Log::open(&dir, &partition, &again).expect("a log that was closed can be opened");
-    assert_eq!((log.log_start(), log.log_end()), (start, end), "reopening a closed log must keep its offsets");
+    assert_eq!(
+        (log.log_start(), log.log_end()),
+        (start, end),
+        "reopening a closed log must keep its offsets"
+    );
 }
 
 fn open_directory(disk: &SimDisk) -> LogDir {
@@ -106,7 +110,8 @@ fn exercise(log: &mut Log) {
         assert_eq!((appended.first_offset, log.log_end()), (end, end + 1));
         let fetched = log.read(end, 1 << 16, true, ReadUpTo::LogEnd).expect("what was appended can be read");
         let bytes = fetched.slice.to_vec().expect("what was appended can be read");
-        let batch = BatchIter::verified(&bytes).last().expect("a batch").expect("an appended batch must be valid");
+        let batch =
+            BatchIter::verified(&bytes).last().expect("a batch").expect("an appended batch must be valid");
         assert_eq!(batch.base_offset, end);
     }
     let _ = log.flush(NOW_MS);

@@ -29,9 +29,8 @@ const JVM: [&str; 6] = [
     "KAFKA_JVM_PERFORMANCE_OPTS",
 ];
 /// Parts of the names of the JVM system properties that a node reads from those variables.
-const SUPPORTED_PROPERTIES: [&str; 5] =
-    ["java.security.auth.login.config", "javax.net.ssl.", ".proxyHost", "socksProxyHost", "-Doauth."];
-const SUPPORTED_PROPERTIES: [&str; 5] = [
+const SUPPORTED_PROPERTIES: [&str; 6] = [
+    "-Doauth.",
     "java.security.auth.login.config",
     "java.security.krb5.",
     "javax.net.ssl.",

@@ -214,22 +214,12 @@ pub(crate) fn sasl_step(
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
     let users = Credentials { sasl, image, tokens, now_ms, forwarded: Cell::default() };
-    let at = SaslServerContext {
-        mechanisms: &sasl.mechanisms,
-        users: &users,
-        nonce: &nonce,
-        decoy: &*DECOY,
-        now_ms,
-    };
-    let is_logged = login.pending_failure().is_some();
-    let reaction = login.receive(frame, at);
-    if matches!(reaction, SaslStep::Welcome { .. }) {
-        *peer.forwarded_token.lock() = users.forwarded.take();
-    }
-    let users = Credentials { sasl, image, tokens, now_ms };
     let at = ListenerContext::new(&sasl.mechanisms, &users, &nonce, &*DECOY, now_ms);
     let is_logged = login.pending_failure().is_some();
     let reaction = login.step(frame, at);
+    if matches!(reaction, SaslStep::Welcome { .. }) {
+        *peer.forwarded_token.lock() = users.forwarded.take();
+    }
     let why = match &reaction {
         AuthenticatorStep::Refused { why, .. } => Some(why.as_str()),
         _ => login.pending_failure(),

@@ -11,6 +11,7 @@ use ottla_config::node::OpsListener;
 use ottla_config::settings::Settings;
 use ottla_config::{Listener, NodeConfig, SecurityProtocol};
 use ottla_security::jaas::Entry;
+use ottla_security::sasl::oauthbearer::strimzi;
 use ottla_security::stores::{KeyStore, TrustStore};
 
 use super::super::config::tls_check;
@@ -116,7 +117,9 @@ fn check_listener_security(findings: &mut Findings, settings: &Settings, listene
     }
     const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
     let issuer = own(&format!("oauthbearer.{KEYS}")).map_or_else(|| get(KEYS), str::to_owned);
-    if listener.protocol.uses_sasl() && has("OAUTHBEARER") && issuer.trim().is_empty() {
+    let handler = own("oauthbearer.sasl.server.callback.handler.class");
+    let is_strimzi = handler.is_some_and(|class| class.trim() == strimzi::VALIDATOR_CLASS);
+    if listener.protocol.uses_sasl() && has("OAUTHBEARER") && issuer.trim().is_empty() && !is_strimzi {
         findings.warn(format_args!(
             "{listener}: OPEN: unsigned OAUTHBEARER tokens let any client authenticate as any principal: set {KEYS}"
         ));
