@@ -90,10 +90,10 @@ pub const STAGES: &[Stage] = {
                 "compat config",
                 "compat disk",
                 "compat mixed --short",
-                "compat older 3.9.1 --roles combined",
+                "compat older 3.9.1 --roles combined --kerberos",
             ],
         )
-        .needs(JAVA_AND_KCAT),
+        .needs(&[Need::Jdk, Need::Maven, Need::Kcat, Need::Kerberos]),
         system("docs", Gate, &["docs --check"]),
         system("tiered-faults", Gate, &["it --set tiered-faults"]),
         system("it-features", Gate, &["it --set features"]),

@@ -105,7 +105,8 @@ impl ControllerHost {
                 (self.channel.clone(), request.clone(), self.channel.attempts(left));
             attempt.begin();
             self.channel.run(async move {
-                let response = attempt.call(&channel, &*request, CreateTopicsRequest::MAX_VERSION).await;
+                let response =
+                    attempt.call(&channel, &*request, CreateTopicsRequest::MAX_VERSION, &|_| Ok(None)).await;
                 let has_moved = |response: &CreateTopicsResponse| {
                     response.topics.iter().any(|topic| topic.error_code == ErrorCode::NotController.code())
                 };

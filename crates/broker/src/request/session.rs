@@ -217,7 +217,7 @@ pub(crate) fn sasl_step(
     let at = ListenerContext::new(&sasl.mechanisms, &users, &nonce, &*DECOY, now_ms);
     let is_logged = login.pending_failure().is_some();
     let reaction = login.step(frame, at);
-    if matches!(reaction, SaslStep::Welcome { .. }) {
+    if matches!(reaction, AuthenticatorStep::Welcome { .. }) {
         *peer.forwarded_token.lock() = users.forwarded.take();
     }
     let why = match &reaction {

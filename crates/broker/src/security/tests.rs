@@ -1,6 +1,6 @@
 //! Tests loading and validating the security configuration of listeners.
 
-use ottla_security::jaas::SCRAM_MODULE;
+use ottla_security::jaas::{OAUTHBEARER_MODULE, SCRAM_MODULE};
 
 use super::*;
 

@@ -29,7 +29,8 @@ usage: cargo xtask compat TEST
                                    --secured: with TLS and SASL; --program: test another ottla binary)
   mixed [GROUP [WORD]]             run Apache Kafka and Ottla in one cluster, and migrate between them
                                    (WORD selects the checks whose names contain it)
-  older [RELEASE ...] [--roles combined|separate] [--seed N] [--order ID,...] [--against apache|ottla] [--program FILE]
+  older [RELEASE ...] [--roles combined|separate] [--kerberos] [--seed N] [--order ID,...]
+        [--against apache|ottla] [--program FILE]
                                    move clusters of Apache Kafka 3.3 to 4.2 to Ottla and back under load
   tools [TOOL ...] [--only WORD]   compare Apache Kafka's and Ottla's command-line tools on both servers
 ";

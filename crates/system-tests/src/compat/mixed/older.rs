@@ -13,13 +13,14 @@ use super::load::{Load, TOPIC};
 use super::programs::{self, Java, Program};
 use super::{A, O, agree};
 use crate::cluster::nodes::{Node, Nodes};
+use crate::kdc::Kdc;
 use crate::process;
 use crate::server::{self, System};
 use crate::tally::Tally;
 use admin::Admin;
 pub use setup::Extras;
 
-const USAGE: &str = "usage: cargo xtask compat older [RELEASE ...] [--roles combined|separate] [--seed N] [--order ID,...] \
+const USAGE: &str = "usage: cargo xtask compat older [RELEASE ...] [--roles combined|separate] [--kerberos] [--seed N] [--order ID,...] \
                      [--against apache|ottla] [--program FILE]";
 const RELEASES: &[&str] = &["3.3.2", "3.5.2", "3.7.2", "3.9.1", "4.0.0", "4.1.1", "4.2.0"];
 /// The topic, group and transactional id of `Ledger.java`.
@@ -59,10 +60,14 @@ pub struct Scenario {
 /// Runs the scenarios that the command line selects.
 pub fn run(words: &[&str]) -> Result<()> {
     let (mut releases, mut layouts, mut common) = (Vec::new(), vec![false, true], Scenario::new(""));
-    let mut words = words.iter();
+    let (mut words, mut kdc) = (words.iter(), None);
     while let Some(word) = words.next() {
         if !word.starts_with('-') {
             releases.push(*word);
+            continue;
+        }
+        if *word == "--kerberos" {
+            common.extras = Extras::kerberos(kdc.insert(Kdc::start("older-kdc")?))?;
             continue;
         }
         match (*word, *words.next().context(USAGE)?) {
@@ -153,6 +158,7 @@ impl Scenario {
         for (to, order) in [(self.to, there), (A, back)] {
             for id in order {
                 let step = || format!("node {id} to {}", to.name());
+                admin.check_plan(&nodes).with_context(step)?;
                 self.swap(&mut nodes, id, to).with_context(step)?;
                 load.goes_on().with_context(step)?;
                 goes_on(&mut ledger).with_context(step)?;

@@ -13,6 +13,7 @@ use crate::cluster::nodes::Nodes;
 use crate::cluster::rig::client::{Client, Layout};
 use crate::process;
 use crate::programs::{ClientConfig, until};
+use crate::retry::retry;
 
 /// A group without members. Only its coordinator's log has its offset.
 const IDLE_GROUP: &str = "idle";
@@ -107,6 +108,16 @@ impl<'a> Admin<'a> {
 
     fn allow(&self, user: &str, what: &str) -> Result<()> {
         self.run(&format!("kafka-acls --add --allow-principal User:{user} {what}")).map(drop)
+    }
+
+    /// Waits until the check of the whole cluster passes. Its plan must have exactly the brokers that run Apache Kafka.
+    pub(super) fn check_plan(&self, nodes: &Nodes) -> Result<()> {
+        let plan = retry(LIMIT, 200, || self.run("doctor --before-move"))?;
+        for node in nodes.all.iter().filter(|node| node.port.is_some()) {
+            let is_listed = plan.contains(&format!(". node {} (broker", node.id));
+            ensure!(is_listed == (node.system != O), "the plan is wrong about node {}:\n{plan}", node.id);
+        }
+        Ok(())
     }
 
     /// Checks what the previous steps stored, and stores more.

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::super::{A, O, cluster};
 use super::{LIMIT, Scenario};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
+use crate::kdc::{Kdc, NODE, REALM};
 use crate::server::{CLUSTER, PLAIN, SCRAM, free_ports};
 use crate::{peers, process};
 
@@ -24,6 +25,34 @@ pub struct Extras {
     pub librdkafka: Vec<(String, String)>,
     /// JVM options, without spaces, of the nodes and the Java clients. Ottla and its `doctor` get them in `KAFKA_OPTS`.
     pub jvm: Vec<String>,
+}
+
+impl Extras {
+    /// Brokers, controllers and the load's Java clients authenticate with GSSAPI.
+    pub(super) fn kerberos(kdc: &Kdc) -> Result<Extras> {
+        let alice = format!("alice@{REALM}");
+        [NODE, &alice].into_iter().try_for_each(|principal| kdc.add(principal, ""))?;
+        let owned = |pairs: &[(&str, &str)]| -> Vec<(String, String)> {
+            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let node = owned(&[
+            ("sasl.mechanism.controller.protocol", "GSSAPI"),
+            ("sasl.mechanism.inter.broker.protocol", "GSSAPI"),
+            ("listener.name.controller.sasl.enabled.mechanisms", "GSSAPI"),
+            ("listener.name.secure.sasl.enabled.mechanisms", "GSSAPI,SCRAM-SHA-512,PLAIN"),
+            ("super.users", "User:node;User:kafka"),
+        ]);
+        Ok(Extras {
+            node: [node, kdc.node_settings(&["SECURE", "CONTROLLER"])].concat(),
+            java: owned(&[
+                ("sasl.mechanism", "GSSAPI"),
+                ("sasl.kerberos.service.name", "kafka"),
+                ("sasl.jaas.config", &kdc.jaas(&alice)),
+            ]),
+            librdkafka: Vec::new(),
+            jvm: vec![kdc.jvm_option()],
+        })
+    }
 }
 
 impl Scenario {
