@@ -59,9 +59,13 @@ impl ReplayCache {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.evict(oldest_ms);
         let held = state.per_client.get(&owner).copied().unwrap_or(0);
-        let why = if state.seen.contains_key(&key) {
-            "Request is a replay (34)"
-        } else if time_ms <= state.forgotten_ms {
+        if state.seen.contains_key(&key) {
+            return Err(KerberosError::new(
+                ErrorKind::Rejected,
+                format!("{client}: Request is a replay (34)"),
+            ));
+        }
+        let why = if time_ms <= state.forgotten_ms {
             "the replay cache no longer covers the authenticator's time; check whether the clock went back"
         } else if held >= self.capacity - state.seen.len() {
             "the replay cache has no more space for this client; it must open fewer connections"

@@ -130,12 +130,12 @@ fn a_token_works_once() {
     let service = Service::new(&[(1, 18)]);
     let (_, token) = SaslClient::start(&Kdc::default().issue(ALICE, KAFKA, NOW), NOW, &random).unwrap();
     service.first(&token).unwrap();
-    assert_fails(service.first(&token), ErrorKind::Temporary, "replay");
+    assert_fails(service.first(&token), ErrorKind::Rejected, "replay");
     // The options are outside the ciphertext, so changing them must not make the token new.
     let options = token.windows(7).position(|bytes| bytes == [0x03, 5, 0, 0x20, 0, 0, 0]).unwrap();
     let mut changed = token.clone();
     changed[options + 6] = 1;
-    assert_fails(service.first(&changed), ErrorKind::Temporary, "replay");
+    assert_fails(service.first(&changed), ErrorKind::Rejected, "replay");
     let late = service.receive(&mut SaslServer::default(), &token, NOW + 300_001);
     assert_fails(late, ErrorKind::ClockSkew, "(37)");
 }

@@ -259,7 +259,7 @@ fn the_exchange_works_in_requests_in_bare_tokens_and_for_reauthentication() {
 }
 
 #[test]
-fn only_the_log_has_the_rules_and_a_replay_gets_no_response() {
+fn the_client_learns_only_harmless_causes_and_can_retry_temporary_ones() {
     let listener = Site::new().acceptor(KEYTAB).unwrap();
     let step = listener.exchange(Authenticator::default(), 1, &Kdc::default().issue("bob@B", KAFKA, NOW));
     let AuthenticatorStep::Refused { answer, why, is_late: true } = step else { panic!("{step:?}") };
@@ -272,7 +272,12 @@ fn only_the_log_has_the_rules_and_a_replay_gets_no_response() {
     let token = Kdc::default().token("alice@A", KAFKA, NOW, &mut |_| {});
     assert!(matches!(first(&token), AuthenticatorStep::Answer(_)));
     assert!(
-        matches!(first(&token), AuthenticatorStep::Refused { answer, why, .. } if answer.is_empty() && why.contains("replay"))
+        matches!(first(&token), AuthenticatorStep::Refused { answer, why, .. } if !answer.is_empty() && why.contains("replay"))
+    );
+    let step =
+        listener.exchange(Authenticator::default(), 1, &Kdc::default().issue("alice@A", KAFKA, NOW + HOUR));
+    assert!(
+        matches!(step, AuthenticatorStep::Refused { answer, why, .. } if answer.is_empty() && why.contains("(33)"))
     );
     let step = first(&Kdc::default().token("alice@A", KAFKA, NOW - HOUR, &mut |_| {}));
     let AuthenticatorStep::Refused { answer, .. } = step else { panic!("{step:?}") };

@@ -72,7 +72,7 @@ fn refusal(port: u16, token: &[u8]) -> Result<Option<String>> {
     let mut stream = frame::connect(port, LIMIT)?;
     frame::ask(&mut stream, &frame::request(17, 1, 1, false, Bytes::new().string("GSSAPI")), 1)?;
     let request = frame::request(36, 1, 2, false, Bytes::new().i32(token.len() as i32).raw(token));
-    let Ok(response) = frame::ask(&mut stream, &request, 2) else { return Ok(Some("closed".to_owned())) };
+    let response = frame::ask(&mut stream, &request, 2)?;
     let mut response = Reader(&response);
     let (code, message) = (response.i16()?, response.string()?);
     Ok((code != 0).then(|| message.to_owned()))
@@ -259,10 +259,11 @@ impl Setup {
 
     fn replay(&self) -> Result<()> {
         let token = self.token()?;
-        let refusals = ["MAIN", "MAIN", "AGAIN"].map(|listener| refusal(self.port(listener), &token));
-        let refusals = refusals.into_iter().collect::<Result<Vec<_>>>()?;
-        let refusals: Vec<Option<&str>> = refusals.iter().map(Option::as_deref).collect();
-        ensure!(refusals == [None, Some("closed"), Some("closed")], "{refusals:?}");
+        ensure!(refusal(self.port("MAIN"), &token)?.is_none(), "a new token was refused");
+        for listener in ["MAIN", "AGAIN"] {
+            let message = refusal(self.port(listener), &token)?.context("a used token was accepted")?;
+            ensure!(message.contains("due to invalid credentials with SASL mechanism GSSAPI"), "{message}");
+        }
         self.expect_logged("Request is a replay")
     }
 
