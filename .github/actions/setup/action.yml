@@ -35,6 +35,7 @@ runs:
       run: |
         sudo apt-get update -q
         sudo apt-get install -y -q kcat musl-tools rpm librdkafka-dev libssl-dev libcurl4-openssl-dev libzstd-dev
+        sudo DEBIAN_FRONTEND=noninteractive apt-get install -y -q krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit
     # For the tests of the packages, the images, the Helm chart and the alert rules, and for the guides that use them.
     - if: contains(fromJSON('["gate", "deployment"]'), inputs.stage)
       shell: bash
