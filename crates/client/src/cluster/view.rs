@@ -87,6 +87,23 @@ impl Cluster {
         Ok(response)
     }
 
+    /// Like [`Cluster::describe`] with the fenced brokers. A broker before Apache Kafka 4.0 cannot list them, so they are then
+    /// left out.
+    ///
+    /// # Errors
+    /// As [`Cluster::describe`].
+    pub async fn describe_listed(
+        &self,
+        authorized_operations: bool,
+    ) -> Result<DescribeClusterResponse, ClusterError> {
+        match self.describe(true, authorized_operations).await {
+            Err(ClusterError::Call { why: crate::CallError::Encode { .. }, .. }) => {
+                self.describe(false, authorized_operations).await
+            }
+            described => described,
+        }
+    }
+
     /// Updates the cached nodes from a Metadata response.
     pub(crate) fn update_metadata(&self, response: &MetadataResponse) {
         let nodes = response.brokers.iter().map(|broker| Node {

@@ -123,7 +123,7 @@ impl View {
     /// # Errors
     /// As [`View::fetch`].
     pub async fn fetch_with(cluster: &Cluster, quorum: bool) -> Result<View, ClusterError> {
-        let mut nodes = cluster.describe(true, false).await?;
+        let mut nodes = cluster.describe_listed(false).await?;
         // Controllers do not serve Metadata.
         let metadata = match cluster.of_controllers() {
             true => MetadataResponse::default(),

@@ -137,7 +137,10 @@ async fn of_node(call: Call, at: ConfigNodePath) -> Result<Vec<ConfigEntry>, Api
 /// Parses the ID of a node that this client can address, or fails with 404.
 async fn registered(cluster: &Cluster, id: &str) -> Result<i32, ApiError> {
     let number: i32 = id.parse().map_err(|_| ApiError::not_found(format!("{id} is not a valid node ID")))?;
-    let nodes = cluster.describe(!cluster.of_controllers(), false).await?.brokers;
+    let nodes = match cluster.of_controllers() {
+        true => cluster.describe(false, false).await?.brokers,
+        false => cluster.describe_listed(false).await?.brokers,
+    };
     if nodes.iter().any(|node| node.broker_id == number) {
         return Ok(number);
     }

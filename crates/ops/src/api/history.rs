@@ -95,7 +95,7 @@ impl LagSeries {
 async fn cluster_history(call: Call, parameters: HistoryParameters) -> Result<ClusterHistory, ApiError> {
     let (cluster, sampler) = (call.brokers().await?, &call.caller.lag_sampler);
     let brokers: Vec<i32> =
-        cluster.describe(true, false).await?.brokers.iter().map(|it| it.broker_id).collect();
+        cluster.describe_listed(false).await?.brokers.iter().map(|it| it.broker_id).collect();
     let wanted = match parameters.node {
         Some(node) if !brokers.contains(&node) => {
             return Err(ApiError::not_found(format!("there is no broker {node}")));

@@ -82,7 +82,7 @@ struct NodePath {
 
 /// Fails unless `cluster` can send requests to node `id`.
 async fn check_reachable(cluster: &Cluster, id: i32) -> Result<(), ApiError> {
-    let nodes = cluster.describe(true, false).await?.brokers;
+    let nodes = cluster.describe_listed(false).await?.brokers;
     match nodes.iter().find(|node| node.broker_id == id) {
         Some(node) if node.is_fenced => Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -132,7 +132,7 @@ const ALTER_CONFIGS: Operation = ("AlterConfigs", 11);
 /// Fails unless the brokers allow the caller these operations on the cluster. Reassignments have no `validate_only`,
 /// and a run that is denied halfway would leave its throttles behind.
 async fn authorize(cluster: &Cluster, operations: &[Operation]) -> Result<(), ApiError> {
-    let allowed = cluster.describe(true, true).await?.cluster_authorized_operations;
+    let allowed = cluster.describe_listed(true).await?.cluster_authorized_operations;
     match operations.iter().find(|(_, code)| allowed & (1_i32 << code) == 0) {
         None => Ok(()),
         Some((name, _)) => Err(ApiError::new(

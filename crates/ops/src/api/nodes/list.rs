@@ -131,7 +131,7 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<NodeList, ApiError> {
     let is_controller_view = cluster.of_controllers();
     let metadata =
         if is_controller_view { MetadataResponse::default() } else { cluster.metadata(None).await? };
-    let described = cluster.describe(true, false).await?;
+    let described = cluster.describe_listed(false).await?;
     let features = features(&cluster).await?;
 
     let mut probes = TaskSet::default();

@@ -213,7 +213,7 @@ pub(super) async fn cancel(
     let run = call.shared.runs.last().filter(|run| run.id == id && run.is_active()).ok_or_else(ended)?;
     moving.retain(|one| run.partitions.contains(&one.name()));
     // Only a running broker can be uncordoned.
-    let nodes = cluster.describe(true, false).await?.brokers;
+    let nodes = cluster.describe_listed(false).await?.brokers;
     let are_running =
         run.drain.iter().all(|id| nodes.iter().any(|node| node.broker_id == *id && !node.is_fenced));
     let uncordoned: Vec<i32> = run.drain.iter().copied().filter(|_| are_running).collect();

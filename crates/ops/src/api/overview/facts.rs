@@ -117,7 +117,7 @@ impl Facts {
 
     /// Queries the cluster. A controller-only node learns only about the quorum and the other controllers.
     pub(super) async fn fetch(call: &Call, cluster: &Cluster, own: &NodeStatus) -> Result<Facts, ApiError> {
-        let mut nodes = cluster.describe(true, false).await?;
+        let mut nodes = cluster.describe_listed(false).await?;
         let mut facts = Facts::default();
         if !cluster.of_controllers() {
             facts.topics = cluster.metadata(None).await?.topics;

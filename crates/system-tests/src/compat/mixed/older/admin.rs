@@ -112,7 +112,7 @@ impl<'a> Admin<'a> {
 
     /// Waits until the check of the whole cluster passes. Its plan must have exactly the brokers that run Apache Kafka.
     pub(super) fn check_plan(&self, nodes: &Nodes) -> Result<()> {
-        let plan = retry(LIMIT, 200, || self.run("doctor --before-move"))?;
+        let plan = retry(LIMIT / 6, 200, || self.run("doctor --before-move"))?;
         for node in nodes.all.iter().filter(|node| node.port.is_some()) {
             let is_listed = plan.contains(&format!(". node {} (broker", node.id));
             ensure!(is_listed == (node.system != O), "the plan is wrong about node {}:\n{plan}", node.id);
