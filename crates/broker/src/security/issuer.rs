@@ -52,12 +52,32 @@ impl std::fmt::Debug for ForwardedToken {
     }
 }
 
+/// The JAAS options that only Strimzi's validator reads.
+const STRIMZI_RULES: [&str; 3] =
+    ["oauth.jwks.endpoint.uri", "oauth.introspection.endpoint.uri", "oauth.valid.issuer.uri"];
+
 impl ListenerConfig<'_> {
     /// Builds the token verifier from the listener's settings. `entry` is its JAAS login module entry.
     pub(super) fn bearer(&self, entry: Option<&Entry>) -> Result<Bearer, StartError> {
         let text = |key: &str| self.oauthbearer_value(key).filter(|value| !value.is_empty());
         if text(HANDLER).is_some_and(|class| class == strimzi::VALIDATOR_CLASS) {
             return self.strimzi_bearer(entry);
+        }
+        // A mistyped key for Strimzi's handler must not leave the listener accepting unsigned tokens.
+        let has_strimzi_rules =
+            STRIMZI_RULES.iter().any(|name| entry.is_some_and(|entry| entry.option(name).is_some()));
+        let names_strimzi =
+            self.config.settings().iter().any(|(_, it)| it.value.trim() == strimzi::VALIDATOR_CLASS);
+        let handler = text(HANDLER).unwrap_or_default();
+        if (has_strimzi_rules || names_strimzi) && text(URL).is_none() && !handler.contains("Unsecured") {
+            let (listener, class) = (self.listener.to_lowercase(), strimzi::VALIDATOR_CLASS);
+            return Err(self.invalid(
+                HANDLER,
+                format!(
+                    "Strimzi's handler is configured, but not for this listener, which would accept unsigned tokens: write \
+                     listener.name.{listener}.oauthbearer.{HANDLER}={class}"
+                ),
+            ));
         }
         let Some(url) = text(URL) else {
             let handler = self.listener_value(&format!("oauthbearer.{HANDLER}")).unwrap_or_default().trim();

@@ -91,6 +91,11 @@ fn strimzis_handler_never_falls_back_to_unsigned_tokens() {
             "{text}"
         );
     }
+    for prefix in
+        ["listener.name.ext.OAUTHBEARER.", "listener.name.EXT.oauthbearer.", "listener.name.ext.oauth."]
+    {
+        assert!(strimzi(prefix, "a=b").contains("would accept unsigned tokens"), "{prefix}");
+    }
     let text = strimzi("", "oauth.jwks.endpoint.uri=\"file:///keys\" oauth.check.issuer=false");
     assert!(text.contains("not an http"), "{text}");
 }

@@ -369,6 +369,7 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
     }
     out.extend(super::plugins::unserved(config));
     out.extend(tiered::unserved(config));
+    out.extend(super::revocation::misnamed(config));
     const AUTHORIZER: &str = "authorizer.class.name";
     let class = settings.text(AUTHORIZER).unwrap_or_default();
     if !class.is_empty() && class != STANDARD_AUTHORIZER && class != opa::CLASS {

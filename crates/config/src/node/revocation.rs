@@ -1,14 +1,16 @@
 //! Whether a node checks certificates against CRLs.
 
 use super::NodeConfig;
+use crate::problem::Problem;
 use crate::value::Value;
 
+const KEY: &str = "ottla.ssl.crl.location";
+
 impl NodeConfig {
-    /// Returns whether `ottla.ssl.crl.location` is set, and applies wherever this node verifies a certificate: on listeners
+    /// Returns whether `ottla.ssl.crl.location` applies wherever this node verifies a certificate: on listeners
     /// with `ssl.client.auth`, and on TLS connections to other nodes.
     #[must_use]
     pub fn checks_revocation(&self) -> bool {
-        const KEY: &str = "ottla.ssl.crl.location";
         const CLIENT_AUTH: &str = "ssl.client.auth";
         let (settings, all) = (self.settings(), &self.listeners);
         let has_crl = |listener: &str| matches!(settings.value_for_listener(listener, KEY), Ok(Some(Value::List(files))) if !files.is_empty());
@@ -23,12 +25,25 @@ impl NodeConfig {
         let to_controllers = all.controller_names.first().filter(|_| all.controller_protocol.uses_tls());
         let verifying: Vec<&String> =
             inbound.map(|listener| &listener.name).chain(to_brokers).chain(to_controllers).collect();
-        if verifying.is_empty() {
-            all.bound.iter().any(|listener| has_crl(&listener.name))
-        } else {
-            verifying.into_iter().all(|name| has_crl(name))
-        }
+        verifying.into_iter().all(|name| has_crl(name))
     }
+}
+
+/// Returns an error for each key that is meant to name CRLs, but that no listener reads.
+pub(super) fn misnamed(config: &NodeConfig) -> impl Iterator<Item = Problem> {
+    let is_read = |name: &str| {
+        let of_listener =
+            |(listener, _): &(String, _)| name == format!("listener.name.{}.{KEY}", listener.to_lowercase());
+        name == KEY || config.listeners.protocols.iter().any(of_listener)
+    };
+    let names = config.settings.iter().map(|(name, _)| name);
+    names.filter(move |name| name.contains("ottla.ssl.") && !is_read(name)).map(|name| {
+        let problem = config
+            .settings
+            .problem(name, format!("{name} is not read, so revoked certificates would be accepted"));
+        problem
+            .next(format!("write {KEY}, alone or after listener.name. and a listener's name in lower case"))
+    })
 }
 
 #[cfg(test)]
@@ -50,7 +65,8 @@ mod tests {
             NodeConfig::load("test", text.as_bytes(), &[]).expect("a valid file").config.checks_revocation()
         };
         for (lines, expected) in [
-            ("", false),
+            ("", true),
+            ("ssl.client.auth=required", false),
             ("crl=/list", true),
             ("ssl.client.auth=required @a.crl=/list", true),
             ("ssl.client.auth=requested @b.crl=/list", false),
@@ -60,6 +76,27 @@ mod tests {
             ("inter.broker.listener.name=A @a.crl=/list", true),
         ] {
             assert_eq!(checks(lines), expected, "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_misnamed_key_stops_the_start() {
+        for (key, count) in [
+            ("ottla.ssl.crl.location", 0),
+            ("listener.name.c.ottla.ssl.crl.location", 0),
+            ("listener.name.C.ottla.ssl.crl.location", 1),
+            ("listener.name.other.ottla.ssl.crl.location", 1),
+            ("ottla.ssl.crl.locaton", 1),
+        ] {
+            let text = format!(
+                "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\nlisteners=C://:9093\n\
+                 controller.listener.names=C\n{key}=/list"
+            );
+            assert_eq!(
+                NodeConfig::load("test", text.as_bytes(), &[]).expect("a valid file").unserved.len(),
+                count,
+                "{key}"
+            );
         }
     }
 }

@@ -151,7 +151,27 @@ impl Trust {
         name_constraints::check(&anchor, &chain, role)?;
         policies::check(&chain)?;
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        self.revocations.iter().try_for_each(|lists| lists.check_path(&anchor, &chain, now))
+        let Some(lists) = &self.revocations else { return Ok(()) };
+        lists.check_path(&anchor, &chain, now)?;
+        self.check_above(anchor, lists)
+    }
+
+    /// Checks that no CA above an intermediate one in the trust store is revoked. A path ends at the first trusted CA.
+    fn check_above<'a>(&'a self, mut below: Certificate<'a>, lists: &RevocationLists) -> Result<(), String> {
+        for _ in 0..self.anchor_certificates.len() {
+            if below.is_self_issued() {
+                break;
+            }
+            let entries = self.anchor_certificates.iter().filter_map(|bytes| Certificate::parse(bytes));
+            let issuers = entries.filter(|entry| entry.subject.canonical() == below.issuer.canonical());
+            // A CA that was issued again may be there twice.
+            let Some(issuer) = issuers.min_by_key(|issuer| lists.check_listed(issuer).is_err()) else {
+                break;
+            };
+            lists.check_listed(&issuer)?;
+            below = issuer;
+        }
+        Ok(())
     }
 
     /// The most helpful description of why no path was found.

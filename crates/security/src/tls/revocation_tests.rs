@@ -108,6 +108,8 @@ fn every_certificate_of_a_path_needs_a_current_crl_of_its_issuer() {
         ("root", "of-middle", "carol middle", UNKNOWN),
         ("middle", "of-middle", "carol", OK),
         ("root middle", "no-middle of-middle", "carol middle", REVOKED),
+        ("root middle lower", "none of-middle of-lower", "erin", OK),
+        ("root middle lower", "no-middle of-middle of-lower", "erin", REVOKED),
         ("root", "none of-no-crl-sign", "dave no-crl-sign", "cRLSign"),
         // Two CAs with one name, and certificates with the same serial numbers.
         ("root twin", "no-bob of-twin", "by-twin", OK),

@@ -38,6 +38,8 @@ cert by-twin twin 8B $plain
 cert in-part root 0C $plain crlDistributionPoints=URI:http://ca.example/1
 KEY=rsa:2048 cert middle root 0D $ca keyUsage=keyCertSign,cRLSign
 cert carol middle 0A $plain
+cert lower middle 0B $ca
+cert erin lower 0A $plain
 cert no-crl-sign root 0E $ca keyUsage=keyCertSign
 cert dave no-crl-sign 0A $plain
 keep alice-key alice.key
@@ -51,6 +53,7 @@ V1=1 crl version-1 root 2021 8B
 OPTIONS="-crl_nextupdate 20220101000000Z" crl expired root 2021 8B
 crl of-twin twin 2023 0A
 crl of-middle middle 2020
+crl of-lower lower 2020
 OPTIONS="-sigopt rsa_padding_mode:pss" crl no-carol middle 2021 0A
 crl of-no-crl-sign no-crl-sign 2020
 for scope in part users reasons indirect; do EXT="issuingDistributionPoint=critical,@$scope" crl $scope root 2020; done

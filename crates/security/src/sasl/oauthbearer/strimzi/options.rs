@@ -121,7 +121,8 @@ impl Options {
             if name.starts_with(EXTENSION) {
                 names.push(name);
             } else if !KNOWN.contains(&name) && !is_of_kafka {
-                return Err(unknown("JAAS option", name));
+                // A misquoted secret can look like a name.
+                return Err(unknown("JAAS option", if name.contains('.') { name } else { "[hidden]" }));
             }
         }
         if let Some(name) =
