@@ -330,7 +330,7 @@ fn append(
     let guard = results.of(partition.topic(), index);
     let guard = guard.map_err(|(error, reason)| PartitionError::unverified(error, reason))?;
     partition.traffic().produce_requests.add(1);
-    if let Some(reason) = storage_limit::rejection(call, partition.topic()) {
+    if let Some(reason) = storage_limit::rejection(call, partition.topic(), request.acks) {
         return Err(PartitionError::from_append(&partition, reason, records.len()));
     }
     // A malformed header is rejected by the append, with the reason.

@@ -100,7 +100,7 @@ fn low_volume() -> Result<()> {
     let _mounted = Mounted::tmpfs(&small, 256)?;
     nodes.format_as(2, CLUSTER, &[])?;
     nodes.start_and_wait()?;
-    for topic in ["t", "dlq.t", METRICS] {
+    for topic in ["t", "unacknowledged", "dlq.t", METRICS] {
         nodes.create_in_sync(topic, 3, 3)?;
     }
     let mut alter = System::Ottla.program("kafka-configs")?;
@@ -121,6 +121,16 @@ fn low_volume() -> Result<()> {
     has_code(3, "t", 0)?;
     has_code(1, METRICS, 0)?;
     has_code(1, "dlq.t", 0)?;
+    // A producer with acks=0 cannot retry, so its records are written.
+    let kcat = |words: &str| -> Result<Command> {
+        let mut kcat = Command::new(Need::Kcat.require()?);
+        kcat.args(["-b", &bootstrap, "-t", "unacknowledged"]).args(words.split(' '));
+        Ok(kcat)
+    };
+    for partition in 0..3 {
+        process::fed(&mut kcat(&format!("-P -X acks=0 -p {partition}"))?, "record\n", LIMIT)?;
+    }
+    process::checked(&mut kcat("-C -c 3")?, LIMIT)?;
     // A group forms only if its coordinator can write.
     let mut consume = System::Ottla.program("kafka-console-consumer")?;
     consume.args(["--bootstrap-server", &bootstrap, "--topic", "t", "--group", "g", "--from-beginning"]);

@@ -9,12 +9,20 @@ use crate::partition::AppendRejection;
 use crate::request::Call;
 use crate::services::Services;
 
-/// Returns the retriable error for this client's records, if they are stopped.
+/// How long the connection of a producer with `acks=0` is not read after each request.
+const PAUSE_MS: i32 = 10_000;
+
+/// Returns the retriable error for this client's records, if they are stopped. A producer with `acks=0` would not retry, so it
+/// is slowed down instead.
 #[inline]
-pub(super) fn rejection(call: &Call<'_>, topic: &str) -> Option<AppendRejection> {
+pub(super) fn rejection(call: &Call<'_>, topic: &str, acks: i16) -> Option<AppendRejection> {
     let services = call.services();
     if !services.quotas.stops_producer(&call.context.principal.name) || is_written_by_brokers(services, topic)
     {
+        return None;
+    }
+    if acks == 0 {
+        call.context.channel.mute(PAUSE_MS);
         return None;
     }
     services.quotas.storage_notice().map(AppendRejection::Full)
