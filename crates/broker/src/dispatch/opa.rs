@@ -5,6 +5,9 @@
 
 use std::sync::Arc;
 
+use ottla_config::Resource;
+use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use ottla_protocol::{ApiKey, Listener};
 use ottla_security::authorizer::Access;
 use ottla_security::authorizer::opa::{Decisions, RequestInfo};
@@ -48,6 +51,15 @@ pub(super) fn run(
     })))
 }
 
+/// Returns whether the request changes log levels, which the broker does itself.
+fn changes_loggers(call: &Call<'_>) -> bool {
+    let is_logger = |resource: &AlterConfigsResource| resource.resource_type == Resource::BrokerLogger.wire();
+    call.api() == ApiKey::IncrementalAlterConfigs
+        && call
+            .owned::<IncrementalAlterConfigsRequest>()
+            .is_ok_and(|request| request.resources.iter().any(is_logger))
+}
+
 /// Describes a request for the policy.
 fn describe(call: &Call<'_>, access: &Access) -> RequestInfo {
     let (context, services) = (call.context, call.services());
@@ -56,7 +68,8 @@ fn describe(call: &Call<'_>, access: &Access) -> RequestInfo {
     // Kafka authorizes these on the controller. The policy sees the same, whichever node is the active controller.
     let is_for_controller = context.listener == Listener::Broker
         && is_forwardable(call.api())
-        && !authorization::is_delegation_token_api(call.api());
+        && !authorization::is_delegation_token_api(call.api())
+        && !changes_loggers(call);
     let listener = match listeners.controller_names.first() {
         Some(name) if is_for_controller => name.as_str(),
         _ => &*context.listener_name,
