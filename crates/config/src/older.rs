@@ -10,6 +10,7 @@ use std::fmt;
 
 use crate::dynamic;
 use crate::keys::{topic_keys, topic_synonyms};
+use crate::node::NodeConfig;
 use crate::settings::Settings;
 use crate::topic::{Overrides, TopicRules};
 
@@ -152,6 +153,20 @@ impl Findings<'_> {
             self.add(governs_topics, &key, problem.message, "correct or delete it with kafka-configs.sh");
         }
         let settings = own.over(&over.over(file));
+        if file.is_set("process.roles") {
+            for problem in NodeConfig::of_settings(settings.clone()).err().into_iter().flatten() {
+                let message = format!(
+                    "the dynamic settings conflict with the file, and would be ignored: {}",
+                    problem.message
+                );
+                self.add(
+                    true,
+                    &problem.key.unwrap_or_default(),
+                    message,
+                    "correct the file or the dynamic setting",
+                );
+            }
+        }
         if let Some(bytes) = small_default_segment_bytes(cluster, broker) {
             self.small_segments(LOG_SEGMENT_BYTES, bytes);
         }

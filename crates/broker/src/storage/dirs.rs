@@ -379,7 +379,7 @@ fn load(config: &NodeConfig, is_owner: bool) -> Result<Dirs, StartError> {
     let data: Vec<&Path> = config.dirs.data.iter().map(Path::new).collect();
     let Ensemble { cluster_id, readable, mut without_id, mut failed } =
         Ensemble::load(&*options.disk, &data, metadata_path, config.node_id)?;
-    let new_ids = Arc::new(NewIds::defer(&mut without_id, readable.len() + failed.len()));
+    let new_ids = Arc::new(NewIds::defer(&mut without_id, readable.len(), failed.len()));
     let (mut all, mut metadata) = (Vec::new(), None);
     for (path, id) in readable {
         let is_data = data.contains(&&*path);

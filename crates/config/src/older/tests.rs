@@ -93,3 +93,13 @@ fn findings_block_the_move_only_if_a_setting_would_stop_working() {
     let tokens = found("delegation.token.master.key=hunter2", "", "", 21);
     assert!(tokens.contains(&("delegation.token.master.key".to_owned(), true)));
 }
+
+#[test]
+fn dynamic_settings_that_conflict_with_the_file_block_a_move() {
+    let (file, none) = (node("log.cleaner.min.compaction.lag.ms=60000"), Overrides::new());
+    for (lag, blocks) in [(1_000, true), (60_000, false)] {
+        let cluster = values(&format!("log.cleaner.max.compaction.lag.ms={lag} min.insync.replicas=2"));
+        let findings = check_stored_settings(file.settings(), &cluster, &none, &[], 30);
+        assert_eq!(findings.iter().any(|finding| finding.is_blocker), blocks, "{findings:?}");
+    }
+}

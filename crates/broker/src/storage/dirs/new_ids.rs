@@ -16,9 +16,13 @@ use tracing::{error, info};
 pub(crate) struct NewIds(Mutex<Vec<(PathBuf, MetaProperties)>>);
 
 impl NewIds {
-    /// Takes the directories in `without_id` if they are all of the node's `count` directories, and more than one.
-    pub(super) fn defer(without_id: &mut Vec<(PathBuf, MetaProperties)>, count: usize) -> NewIds {
-        let is_deferred = count > 1 && without_id.len() == count;
+    /// Takes the directories in `without_id` if they are all of the node's readable directories, and it has several.
+    pub(super) fn defer(
+        without_id: &mut Vec<(PathBuf, MetaProperties)>,
+        readable: usize,
+        failed: usize,
+    ) -> NewIds {
+        let is_deferred = readable + failed > 1 && without_id.len() == readable;
         NewIds(Mutex::new(if is_deferred { std::mem::take(without_id) } else { Vec::new() }))
     }
 
@@ -48,9 +52,9 @@ mod tests {
         let properties = MetaProperties::new("c", 1, Uuid::from_u128(0x100));
         let mut without_id: Vec<_> =
             dirs.iter().map(|dir| (dir.path().to_owned(), properties.clone())).collect();
-        NewIds::defer(&mut without_id, 3);
+        NewIds::defer(&mut without_id, 3, 0);
         assert_eq!(without_id.len(), 2, "a third directory has an id already");
-        let ids = NewIds::defer(&mut without_id, 2);
+        let ids = NewIds::defer(&mut without_id, 2, 1);
         assert!(without_id.is_empty());
         for (level, expected) in [(7, None), (8, Some(properties.clone()))] {
             let mut image = Image::default();
