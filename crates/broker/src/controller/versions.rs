@@ -5,8 +5,6 @@
 //! the version, can change between two attempts of one request.
 
 #[cfg(test)]
-mod schema_tests;
-#[cfg(test)]
 mod tests;
 
 use std::sync::LazyLock;

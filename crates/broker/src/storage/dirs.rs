@@ -352,7 +352,7 @@ pub(crate) fn inspect(config: &NodeConfig) -> Result<Dirs, StartError> {
 /// Checks that this process may write a log directory and its entries.
 pub(crate) fn check_access(dir: &Path) -> Result<(), StartError> {
     use rustix::fs::{Access, access};
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries = RealDisk.list(dir).into_iter().flatten().map(|entry| dir.join(entry.name));
     for path in std::iter::once(dir.to_owned()).chain(entries).filter(|path| !path.ends_with("lost+found")) {
         match access(&path, Access::READ_OK | Access::WRITE_OK) {
             // A running node renames and deletes entries.
@@ -647,7 +647,13 @@ mod tests {
             "nothing is written before all are locked"
         );
         drop(running);
-        let ids = || -> Vec<Uuid> { open(&config).unwrap().all.iter().map(|dir| dir.id()).collect() };
+        let mut image = ottla_metadata::Image::default();
+        Arc::make_mut(&mut image.features).metadata_version = Some(ottla_metadata::MetadataVersion::LATEST);
+        let ids = || -> Vec<Uuid> {
+            let dirs = open(&config).unwrap();
+            dirs.new_ids.store(&image);
+            dirs.all.iter().map(|dir| dir.id()).collect()
+        };
         let first = ids();
         assert_ne!(first[0], first[1]);
         assert_eq!(ids(), first);

@@ -1,5 +1,7 @@
 //! Encodes the requests to the active controller in every version, with every field in use.
 
+mod schema;
+
 use ottla_metadata::features;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::wire::Message;
