@@ -4,8 +4,10 @@ A worker that reads, writes what it has read, sends its offsets and commits, unt
 after each transaction.
 """
 
+import math
 import sys
 import threading
+import time
 from typing import Callable
 
 from confluent_kafka import (
@@ -22,6 +24,7 @@ bootstrap, source, target, group, name = sys.argv[1:6]
 # With `rebootstrap`, who loses the only connection forgets all brokers, and at times a request that waits for one: that is
 # so with every server. Brokers that vanish from the server's answers are forgotten all the same.
 CLUSTER = {"bootstrap.servers": bootstrap, "metadata.recovery.strategy": "none"}
+TRANSACTION_TIMEOUT_S = 15
 stopped = threading.Event()
 
 
@@ -35,14 +38,16 @@ def error_of(exception: KafkaException) -> KafkaError:
     return exception.args[0]
 
 
-def insist(act: Callable[[], None]) -> None:
-    """Asks again as long as the library says that one may."""
+def insist(act: Callable[[], None], seconds: float = math.inf) -> None:
+    """Retries while the error is retriable, for at most `seconds`."""
+    deadline = time.monotonic() + seconds
     while True:
         try:
             return act()
         except KafkaException as exception:
-            if not error_of(exception).retriable():
+            if not error_of(exception).retriable() or time.monotonic() > deadline:
                 raise
+            print(f"retries: {exception}", file=sys.stderr, flush=True)
 
 
 class Worker:
@@ -65,7 +70,7 @@ class Worker:
         producer = Producer({
             **CLUSTER,
             "transactional.id": name,
-            "transaction.timeout.ms": 15000,
+            "transaction.timeout.ms": TRANSACTION_TIMEOUT_S * 1000,
             "linger.ms": 1,
         })
         insist(producer.init_transactions)
@@ -106,7 +111,9 @@ class Worker:
             offsets[message.topic(), message.partition()] = message.offset() + 1
         places = [TopicPartition(topic, partition, at) for (topic, partition), at in offsets.items()]
         members = self.consumer.consumer_group_metadata()
-        insist(lambda: self.producer.send_offsets_to_transaction(places, members))
+        # A repeated call only waits for the first one, which may never end after the group's coordinator has moved. Once the
+        # transaction has timed out, only a new producer can continue.
+        insist(lambda: self.producer.send_offsets_to_transaction(places, members, 5), TRANSACTION_TIMEOUT_S)
         insist(self.producer.commit_transaction)
         print(f"committed {len(self.batch)}", flush=True)
         self.batch.clear()
