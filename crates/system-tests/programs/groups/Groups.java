@@ -151,9 +151,8 @@ public class Groups {
         new Beat("g", "m1", -3).send();
         Beat.join("g", "m3", "t").by("sticky").send();
         // Another subscription, another assignor, nothing at all.
-        new Beat("g", "m1", 3).reading("t", "u").by("range").send();
         pause();
-        new Beat("g", "m1", 3).send();
+        new Beat("g", "m1", 3).reading("t", "u").by("range").send();
         new Beat("g", "m1", 4).reading("u").send();
         new Beat("g", "m1", 4).owning("u", 0, 1).send();
         pause();
