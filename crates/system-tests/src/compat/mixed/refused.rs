@@ -58,7 +58,7 @@ const LINES: &[Line] = &[
     (
         "SASL for controllers",
         &[("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT")],
-        "the listener CONTROLLER uses SASL_PLAINTEXT",
+        "listener CONTROLLER: sasl.mechanism.controller.protocol: sasl.mechanism=GSSAPI needs a Kerberos login",
     ),
     (
         "an authorizer of somebody else's",
