@@ -200,7 +200,7 @@ impl Findings<'_> {
                 (DIFFERENCE, _) => self.difference("", text),
                 _ if is_removed(key) => {
                     let message = format!(
-                        "{key} was removed in Kafka 4.0, with the old record formats: it stays stored without effect, and cannot be set anew"
+                        "{key} was removed in Kafka 4.0, with the old record formats: it stays stored without effect, and cannot be set again"
                     );
                     self.add(false, key, message, "remove it from the programs that create or change topics");
                 }

@@ -202,7 +202,7 @@ impl Shared {
         };
         let limit = if self.schedule.expiry.is_some() { " for oauth.jwks.expiry.seconds" } else { "" };
         let keep = |why: String| format!("{why}; retrying, and cached keys stay valid{limit}");
-        let judge = |endpoint: &HttpEndpoint, error: KeySetError| match error {
+        let classify = |endpoint: &HttpEndpoint, error: KeySetError| match error {
             // The issuer has withdrawn its last key.
             KeySetError::Empty => revoke(format!("{endpoint:?}: {error}")),
             KeySetError::Unread(_) => keep(format!("{endpoint:?}: {error}")),
@@ -211,7 +211,7 @@ impl Shared {
             Source::File(place) => from_file(place).map_err(revoke)?,
             Source::Http(endpoint) => {
                 let text = endpoint.fetch().await.map_err(|error| keep(error.to_string()))?;
-                KeySet::parse(&text).map_err(|error| judge(endpoint, error))?
+                KeySet::parse(&text).map_err(|error| classify(endpoint, error))?
             }
             Source::Strimzi(endpoint, validator) => {
                 let text = match validator.authorization().map_err(|error| keep(error.to_string()))? {
@@ -224,7 +224,7 @@ impl Shared {
                             let hint = "keys without \"use\": \"sig\" need oauth.jwks.ignore.key.use=true";
                             revoke(format!("{endpoint:?}: {error} ({hint})"))
                         }
-                        KeySetError::Unread(_) => judge(endpoint, error),
+                        KeySetError::Unread(_) => classify(endpoint, error),
                     }
                 })?
             }
