@@ -1,6 +1,9 @@
 //! Fetches the current layout: brokers, replica assignments and disk usage.
 
-use ottla_client::{Cluster, ClusterError};
+use std::collections::BTreeMap;
+
+use ottla_base::sort::CollectBTree;
+use ottla_client::{CallError, Cluster, ClusterError};
 use ottla_metadata::balance::{Broker, Layout, PartitionAssignment};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataResponse;
@@ -15,16 +18,14 @@ pub(super) async fn fetch(
     observer: &mut dyn Observer,
 ) -> Result<Layout, String> {
     let to_message = |error: ClusterError| error.to_string();
-    let registered = cluster.describe(true, false).await.map_err(to_message)?.brokers;
-    let brokers =
-        registered.into_iter().map(|broker| Broker::new(broker.broker_id, broker.rack, broker.is_fenced));
+    let brokers = registered_brokers(cluster).await?;
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
     let metadata = cluster.metadata((!names.is_empty()).then_some(&names[..])).await.map_err(to_message)?;
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     if let Some(topic) = metadata.topics.iter().find(|topic| topic.error_code == unknown) {
         return Err(not_found::no_topic(cluster, topic.name.as_deref().unwrap_or_default()).await);
     }
-    let mut layout = Layout::new(brokers.collect(), placed(&metadata)?);
+    let mut layout = Layout::new(brokers, placed(&metadata)?);
     for id in layout.live_brokers() {
         match Admin::new(cluster).describe_log_dirs(id, None).await {
             Ok(log_dirs) => layout.add_log_dirs(id, &log_dirs),
@@ -32,6 +33,33 @@ pub(super) async fn fetch(
         }
     }
     Ok(layout)
+}
+
+/// Returns the brokers, the fenced ones included. Apache Kafka before 4.0 does not list those, so there they are the other
+/// brokers that have a replica.
+pub(super) async fn registered_brokers(cluster: &Cluster) -> Result<Vec<Broker>, String> {
+    let to_message = |error: ClusterError| error.to_string();
+    match cluster.describe(true, false).await {
+        Ok(described) => Ok(described
+            .brokers
+            .into_iter()
+            .map(|it| Broker::new(it.broker_id, it.rack, it.is_fenced))
+            .collect()),
+        Err(ClusterError::Call { why: CallError::Encode { .. }, .. }) => {
+            Ok(brokers_in(cluster.metadata(None).await.map_err(to_message)?))
+        }
+        Err(error) => Err(to_message(error)),
+    }
+}
+
+fn brokers_in(metadata: MetadataResponse) -> Vec<Broker> {
+    let replicas =
+        metadata.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.replica_nodes);
+    let mut brokers: BTreeMap<i32, Broker> =
+        replicas.map(|id| (*id, Broker::new(*id, None, true))).collect_btree();
+    brokers
+        .extend(metadata.brokers.into_iter().map(|it| (it.node_id, Broker::new(it.node_id, it.rack, false))));
+    brokers.into_values().collect()
 }
 
 /// Returns the assignment of every partition.
@@ -48,4 +76,24 @@ fn placed(metadata: &MetadataResponse) -> Result<Vec<PartitionAssignment>, Strin
         }));
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::messages::metadata_response::{
+        MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+    };
+
+    use super::*;
+
+    #[test]
+    fn an_unlisted_broker_with_a_replica_is_fenced() {
+        let live = |node_id| MetadataResponseBroker { node_id, rack: Some("a".into()), ..Default::default() };
+        let partitions = vec![MetadataResponsePartition { replica_nodes: vec![2, 1], ..Default::default() }];
+        let topics = vec![MetadataResponseTopic { partitions, ..Default::default() }];
+        let brokers =
+            brokers_in(MetadataResponse { brokers: vec![live(1), live(3)], topics, ..Default::default() });
+        let found: Vec<_> = brokers.iter().map(|it| (it.id, it.rack.as_deref(), it.is_fenced)).collect();
+        assert_eq!(found, [(1, Some("a"), false), (2, None, true), (3, Some("a"), false)]);
+    }
 }

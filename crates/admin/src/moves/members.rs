@@ -11,7 +11,7 @@ use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use ottla_protocol::messages::describe_quorum_response::ReplicaState;
 use uuid::Uuid;
 
-use super::{default_error_message, named, words};
+use super::{default_error_message, layout, named, words};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long to wait for an election, or for a broker that has just died to be fenced.
@@ -68,9 +68,9 @@ impl Members {
             let is_caught_up = is_recent(voter.last_caught_up_timestamp);
             (voter.replica_id, Voter { directory: voter.replica_directory_id, is_caught_up })
         };
-        let brokers = cluster.describe(true, false).await.map_err(|error| error.to_string())?.brokers;
+        let brokers = layout::registered_brokers(cluster).await?;
         Ok(Members {
-            brokers: brokers.iter().map(|broker| (broker.broker_id, !broker.is_fenced)).collect(),
+            brokers: brokers.iter().map(|broker| (broker.id, !broker.is_fenced)).collect(),
             voters: quorum.current_voters.iter().map(voter).collect(),
             fetching: all()
                 .filter(|one| is_recent(one.last_fetch_timestamp))

@@ -10,7 +10,7 @@ use ottla_client::{Cluster, TopicPartition};
 use ottla_metadata::balance::throttled_replicas::{KEYS, Owner};
 
 use super::configs::{self, Values};
-use super::{Changes, Observer, describe, rates};
+use super::{Changes, Observer, describe, layout, rates};
 use crate::{Admin, Assignment, ConfigChange, ConfigResourceType, Reassignments, Throttles};
 
 /// How long, and how often, to check whether a broker has applied a change of its rates.
@@ -131,10 +131,10 @@ pub(super) async fn clear(cluster: &Cluster, observer: &mut dyn Observer) -> Res
     let topics = throttled_topics(cluster).await?;
     let had_lists = !topics.is_empty();
     change_lists(cluster, topics, &BTreeMap::new()).await?;
-    let registered = cluster.describe(true, false).await.map_err(|error| error.to_string())?.brokers;
+    let registered = layout::registered_brokers(cluster).await?;
     let brokers = readable_rates(cluster).await?;
     let skipped: Vec<i32> =
-        registered.iter().map(|it| it.broker_id).filter(|id| !brokers.contains_key(id)).collect();
+        registered.iter().map(|it| it.id).filter(|id| !brokers.contains_key(id)).collect();
     if change_rates(cluster, brokers, rates::restored).await? || had_lists {
         observer.info("removed the replication throttle");
         for id in skipped {

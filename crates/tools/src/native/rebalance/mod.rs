@@ -57,7 +57,7 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
 
 async fn work(arguments: &Arguments) -> Result<(), String> {
     let cluster = join(&arguments.bootstrap).await?;
-    cluster.describe(true, false).await.map_err(|error| error.to_string())?;
+    cluster.describe_listed(false).await.map_err(|error| error.to_string())?;
     if arguments.balancer {
         return balancer::show(&cluster).await;
     }

@@ -117,7 +117,8 @@ impl<'a> Admin<'a> {
             let is_listed = plan.contains(&format!(". node {} (broker", node.id));
             ensure!(is_listed == (node.system != O), "the plan is wrong about node {}:\n{plan}", node.id);
         }
-        Ok(())
+        // Brokers before 4.0 cannot list the fenced brokers, which a rebalance must know.
+        retry(LIMIT / 6, 200, || self.run("rebalance --plan")).map(drop)
     }
 
     /// Checks what the previous steps stored, and stores more.
