@@ -269,6 +269,13 @@ impl DiskFile for WatchedFile {
         Ok(())
     }
 
+    fn append_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+        let len: usize = bufs.iter().map(|buf| buf.len()).sum();
+        self.track(Call::Write, |file| file.append_at(bufs, position))?;
+        self.write_back(position..position + len as u64);
+        Ok(())
+    }
+
     fn truncate(&self, len: u64) -> io::Result<()> {
         self.track(Call::Write, |file| file.truncate(len))
     }

@@ -118,6 +118,16 @@ pub trait DiskFile: Send + Sync + Debug {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
     /// Writes all of `bufs` contiguously at `position`. After an error, any part may have been written.
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
+    /// Like [`DiskFile::write_at`], but fails if the file ends before `position`. Another program has then truncated it, and
+    /// the write would fill the gap with zeros.
+    fn append_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+        match self.len()? {
+            len if len < position => Err(io::Error::other(format!(
+                "the file has {len} of the {position} bytes that were written to it, so another program has truncated it"
+            ))),
+            _ => self.write_at(bufs, position),
+        }
+    }
     /// Truncates the file to `len` bytes, or extends it with zeros.
     fn truncate(&self, len: u64) -> io::Result<()>;
     /// Allocates `len` bytes of disk space for the file (`fallocate`). Fails if the disk is full.

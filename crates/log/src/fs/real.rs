@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::fs::{FallocateFlags, FlockOperation, SeekFrom};
 use rustix::process::{Flock, FlockType};
 
 use super::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
@@ -202,7 +202,8 @@ impl DiskFile for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        // Every append calls this. After an `fstat`, Linux would journal a new modification time for each write.
+        Ok(rustix::fs::seek(&self.0, SeekFrom::End(0))?)
     }
 
     fn as_std(&self) -> Option<&File> {

@@ -304,7 +304,7 @@ impl Log {
         let active = segments.last_mut().expect("LOG-16: a log has a segment");
         let files = active.files(dir, path);
         let file = files.file(FileKind::Log)?;
-        if let Err(error) = file.write_at(bytes, active.size.into()) {
+        if let Err(error) = file.append_at(bytes, active.size.into()) {
             let failed = dir.changed("write", &files.path_of(FileKind::Log), Err::<(), _>(error));
             // A full disk can leave a partial write. Truncate it to restore the log.
             if matches!(failed, Err(Error::DiskFull { .. })) {

@@ -232,3 +232,18 @@ fn a_closed_log_ends_below_its_start_only_after_a_truncation_into_a_batch() {
     log.close().unwrap();
     assert_eq!(open(47).unwrap().log_end(), 47);
 }
+
+#[test]
+fn an_active_segment_that_was_truncated_gets_no_gap_of_zeros() {
+    let (bench, mut log) = filled_log(LogConfig::default(), 3, 5);
+    let whole = bench.file(&name(0, "log"));
+    let path = Path::new("/data/t-0").join(name(0, "log"));
+    bench.disk.open(&path, crate::fs::OpenMode::Write).unwrap().truncate(whole.len() as u64 - 100).unwrap();
+
+    let refused = append(&mut log, &batch(5, NOW)).unwrap_err();
+    assert!(refused.to_string().contains("another program has truncated it"), "{refused}");
+    assert_eq!(bench.file(&name(0, "log")), whole[..whole.len() - 100]);
+    // The directory is offline, so another replica becomes the leader.
+    let refused = append(&mut log, &batch(5, NOW));
+    assert!(matches!(refused, Err(AppendError::Storage(Error::Offline { .. }))), "{refused:?}");
+}
