@@ -19,6 +19,8 @@ mod network;
 mod node;
 mod observe;
 mod partition;
+#[cfg_attr(not(feature = "schema-registry"), path = "registry/disabled.rs")]
+mod registry;
 mod reply;
 mod request;
 mod security;

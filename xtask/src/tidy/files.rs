@@ -45,6 +45,8 @@ const PURE: &[&str] = &[
     "controller",
     "security",
     "kerberos",
+    "schemas",
+    "registry",
 ];
 const IMPURE: &[&str] = &[
     "Instant::now",

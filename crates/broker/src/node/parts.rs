@@ -71,6 +71,7 @@ pub(super) fn services(
         fetchers: Arc::default(),
         movers: Arc::default(),
         cleaners: Arc::default(),
+        schemas: Arc::default(),
         tier: TieredStorage::open(&replicas)?,
         volumes: Arc::new(volumes),
         admission: ConnectionQuotas::new(connections::Limits::of(file, file)),

@@ -1,0 +1,1 @@
+//! Keeps the copies of the registry on all nodes consistent.

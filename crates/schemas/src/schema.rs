@@ -1,0 +1,229 @@
+//! A parsed schema of any format, and the framing of keys and values.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::compatibility::{CompareOptions, Incompatibility, NewIs};
+use crate::limits::{Budget, MAX_RECORD_BYTES, MAX_REFERENCES, MAX_SCHEMA_BYTES, deeper, shortened};
+use crate::{avro, json, protobuf};
+
+/// The maximum number of values in the JSON that is encoded.
+const MAX_INPUT_VALUES: usize = 100_000;
+
+/// The language of a schema, named as in the registry's API. `JSON` is JSON Schema.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[non_exhaustive]
+pub enum Format {
+    /// Apache Avro.
+    #[default]
+    Avro,
+    /// Protocol Buffers, proto2 and proto3.
+    Protobuf,
+    /// JSON Schema, drafts 4 to 2020-12.
+    Json,
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Format::Avro => "Avro",
+            Format::Protobuf => "Protobuf",
+            Format::Json => "JSON",
+        })
+    }
+}
+
+/// Why a schema or payload is invalid, or exceeds a limit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
+
+impl From<String> for Error {
+    fn from(why: String) -> Error {
+        Error(shortened(why))
+    }
+}
+
+/// A referenced schema.
+#[derive(Debug, Clone)]
+pub struct Import {
+    pub(crate) name: String,
+    pub(crate) text: String,
+}
+
+impl Import {
+    /// `name` is the Avro full name, Protobuf import path or JSON Schema `$ref` under which `text` is referenced.
+    pub fn new(name: impl Into<String>, text: impl Into<String>) -> Import {
+        Import { name: name.into(), text: text.into() }
+    }
+}
+
+/// A parsed schema with its references.
+pub struct Schema(Parsed);
+
+enum Parsed {
+    Avro(avro::Schema),
+    Protobuf(protobuf::Schema),
+    Json(json::Schema),
+}
+
+macro_rules! each_format {
+    ($parsed:expr, $schema:ident => $call:expr) => {
+        match $parsed {
+            Parsed::Avro($schema) => $call,
+            Parsed::Protobuf($schema) => $call,
+            Parsed::Json($schema) => $call,
+        }
+    };
+}
+
+impl Schema {
+    /// Parses a schema. It accepts what other registries have stored; [`Schema::check_new`] adds the rules for new schemas.
+    /// `imports` has the direct and indirect references, each after those that it uses. Protobuf may be a base64 descriptor.
+    ///
+    /// # Errors
+    /// The schema or a reference is invalid, or exceeds a limit.
+    pub fn parse(format: Format, text: &str, imports: &[Import]) -> Result<Schema, Error> {
+        if imports.len() > MAX_REFERENCES {
+            return Err(format!("it has more than {MAX_REFERENCES} references").into());
+        }
+        if text.len() + imports.iter().map(|it| it.name.len() + it.text.len()).sum::<usize>()
+            > MAX_SCHEMA_BYTES
+        {
+            return Err(
+                format!("with its references, it is larger than {} MiB", MAX_SCHEMA_BYTES >> 20).into()
+            );
+        }
+        Ok(Schema(match format {
+            Format::Avro => Parsed::Avro(avro::Schema::parse(text, imports)?),
+            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, imports)?),
+            Format::Json => Parsed::Json(json::Schema::parse(text, imports)?),
+        }))
+    }
+
+    /// Checks the rules that apply when a schema is registered, such as valid Avro defaults.
+    ///
+    /// # Errors
+    /// The schema breaks one of them.
+    pub fn check_new(&self) -> Result<(), Error> {
+        Ok(each_format!(&self.0, schema => schema.check_new())?)
+    }
+
+    /// The schema's language.
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Json(_) => Format::Json,
+        }
+    }
+
+    /// The text that a registry stores, serves and compares. Parsing and printing it again changes nothing.
+    pub fn canonical(&self) -> String {
+        each_format!(&self.0, schema => schema.canonical())
+    }
+
+    /// Like [`Schema::canonical`], with everything sorted whose order has no meaning (`normalize=true`).
+    pub fn normalized(&self) -> String {
+        each_format!(&self.0, schema => schema.normalized())
+    }
+
+    /// An Avro schema with its references inlined (`format=resolved`); `None` for the other formats.
+    pub fn resolved(&self) -> Option<String> {
+        if let Parsed::Avro(schema) = &self.0 { Some(schema.resolved()) } else { None }
+    }
+
+    /// A Protobuf schema as a base64 `FileDescriptorProto` (`format=serialized`); `None` for the other formats.
+    pub fn serialized(&self) -> Option<String> {
+        if let Parsed::Protobuf(schema) = &self.0 { Some(schema.serialized()) } else { None }
+    }
+
+    /// Checks that the bytes after the schema ID are exactly one value of this schema.
+    ///
+    /// # Errors
+    /// They are not, or they exceed a limit.
+    pub fn validate(&self, payload: &[u8]) -> Result<(), Error> {
+        Ok(each_format!(&self.0, schema => schema.validate(payload))?)
+    }
+
+    /// Converts the bytes after the schema ID to compact JSON. Its integers are exact, and may exceed 2^53.
+    ///
+    /// # Errors
+    /// The payload does not match the schema, or exceeds a limit.
+    pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+        check_size(payload.len())?;
+        Ok(each_format!(&self.0, schema => schema.decode(payload))?)
+    }
+
+    /// Converts JSON to the bytes after the schema ID. It accepts the output of [`Schema::decode`].
+    ///
+    /// # Errors
+    /// The JSON does not match the schema, or exceeds a limit.
+    pub fn encode(&self, text: &str) -> Result<Vec<u8>, Error> {
+        check_size(text.len())?;
+        let value = parse_json(text)?;
+        check_shape(&value, 0, &mut Budget::new(MAX_INPUT_VALUES))?;
+        Ok(match &self.0 {
+            Parsed::Avro(schema) => schema.encode(&value),
+            Parsed::Protobuf(schema) => schema.encode(value),
+            // The text is sent, not the parsed value, so that long numbers keep all their digits.
+            Parsed::Json(schema) => schema.encode(text, &value),
+        }?)
+    }
+
+    /// Returns why this schema cannot read the data of `writer`, which has the same format.
+    pub(crate) fn compare(
+        &self,
+        writer: &Schema,
+        new_is: NewIs,
+        options: CompareOptions,
+    ) -> Result<Vec<Incompatibility>, Error> {
+        Ok(match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.compare(writer, new_is),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.compare(writer, new_is),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.compare(writer, new_is, options),
+            _ => Err("the schemas have different formats".to_owned()),
+        }?)
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Schema").field(&self.format()).finish_non_exhaustive()
+    }
+}
+
+/// Returns a key or value in Confluent's wire format: a zero byte, the big-endian schema ID, and the payload.
+pub fn frame(id: i32, payload: &[u8]) -> Vec<u8> {
+    [&[0][..], &id.to_be_bytes(), payload].concat()
+}
+
+/// Returns the schema ID and the payload of a framed key or value. IDs start at 1.
+pub fn split_frame(bytes: &[u8]) -> Option<(i32, &[u8])> {
+    let (&[0, id @ ..], payload) = bytes.split_first_chunk::<5>()? else { return None };
+    Some((i32::from_be_bytes(id), payload)).filter(|(id, _)| *id > 0)
+}
+
+/// Parses JSON. The parser rejects more than 128 levels, which bounds every recursion over the result.
+pub(super) fn parse_json(text: &str) -> Result<Value, String> {
+    serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))
+}
+
+pub(super) fn check_size(bytes: usize) -> Result<(), String> {
+    match bytes <= MAX_RECORD_BYTES {
+        true => Ok(()),
+        false => Err(format!("it is larger than the limit of {} MiB", MAX_RECORD_BYTES >> 20)),
+    }
+}
+
+fn check_shape(value: &Value, depth: usize, budget: &mut Budget) -> Result<(), String> {
+    budget.spend(1)?;
+    match value {
+        Value::Array(items) => items.iter().try_for_each(|item| check_shape(item, deeper(depth)?, budget)),
+        Value::Object(map) => map.values().try_for_each(|item| check_shape(item, deeper(depth)?, budget)),
+        _ => Ok(()),
+    }
+}
