@@ -10,7 +10,7 @@ use crate::limits::{JsonWriter, deeper};
 const TRUNCATED: &str = "the data ends in the middle of a value";
 
 impl Schema {
-    pub(in crate::schemas) fn decode(&self, payload: &[u8]) -> Result<String, String> {
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, String> {
         let mut reader = Reader { schema: self, rest: payload, out: JsonWriter::for_payload(payload) };
         match self.types[self.root] {
             // Confluent's serializers write a top-level `bytes` value without its length.

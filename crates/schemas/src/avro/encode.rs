@@ -17,7 +17,7 @@ const MAX_STEPS: usize = 1_000_000;
 const ITEMS_PER_STEP: usize = 16;
 
 impl Schema {
-    pub(in crate::schemas) fn encode(&self, value: &Value) -> Result<Vec<u8>, String> {
+    pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, String> {
         if let Type::Bytes(decimal) = self.types[self.root] {
             // Confluent's serializers write a top-level `bytes` value without its length.
             return to_bytes(value, decimal, None);
