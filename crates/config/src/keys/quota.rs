@@ -45,6 +45,21 @@ keys! {
         "Not in Kafka. The address of a schema registry with Confluent's API. The console uses it to show and produce Avro, Protobuf and JSON Schema records.";
     Password internal "ottla.ops.schema.registry.user.info" = null, Any, Low, ReadOnly, Served,
         "Not in Kafka. user:password for the schema registry, if it requires basic authentication.";
+    Boolean internal "ottla.schema.registry.cleartext.credentials.enable" = "false", Any, Low, ReadOnly, Served,
+        "Not in Kafka. Whether the schema registry accepts passwords and tokens without TLS on an address other than loopback.";
+    String internal "ottla.schema.registry.compatibility.level" = "BACKWARD",
+        OneOf(&["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"]), Low, ReadOnly, Served,
+        "Not in Kafka. The schema registry's compatibility level until one is set through its API. Use the same value on every broker.";
+    String internal "ottla.schema.registry.group.id" = "schema-registry", NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The group in which other schema registries elect their writer. Writes are rejected while it has such a member.";
+    String internal "ottla.schema.registry.listener" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. host:port on which this broker serves the schema registry. It is disabled if this is unset or off.";
+    Int internal "ottla.schema.registry.max.connections" = "4096", AtLeast(1.0), Low, ReadOnly, Served,
+        "Not in Kafka. Maximum number of connections to this broker's schema registry.";
+    String internal "ottla.schema.registry.security.listener.name" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The listener whose certificates, users and token issuer the schema registry uses. Required if the broker has an authorizer or a listener with TLS or SASL.";
+    String internal "ottla.schema.registry.topic" = "_schemas", NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The compacted topic that stores the schema registry's state. Use the same value on every broker.";
     Long internal "ottla.slow.request.ms" = "5000", AtLeast(0.0), Low, ClusterWide, Served,
         "Not in Kafka. Requests that take longer than this many ms, not counting the time that a fetch or a group join waits on purpose, are logged with the time of each phase. 0 disables the log.";
     String internal "ottla.telemetry.collector" = null, NonEmpty, Low, ReadOnly, Served,

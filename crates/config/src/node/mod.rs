@@ -13,6 +13,7 @@ mod opa;
 pub mod plugins;
 mod revocation;
 mod rules;
+mod schema_registry;
 pub(crate) mod tiered;
 
 pub use advice::fault_tolerance;
@@ -20,6 +21,7 @@ pub use legacy::{Migration, migrate};
 pub use listeners::Listeners;
 pub use load::{Loaded, environment_key};
 pub use opa::OpaConfig;
+pub use schema_registry::SchemaRegistryConfig;
 pub use tiered::TieredConfig;
 
 use crate::endpoint::{HostPort, Voter};

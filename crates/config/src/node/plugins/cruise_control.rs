@@ -107,7 +107,7 @@ impl NodeConfig {
     }
 }
 
-fn is_topic_name(name: &str) -> bool {
+pub(in crate::node) fn is_topic_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     (1..=249).contains(&name.len()) && name.bytes().all(is_allowed) && name != "." && name != ".."
 }

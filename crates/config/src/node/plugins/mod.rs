@@ -10,6 +10,7 @@ pub use cruise_control::{CruiseControlConfig, MetricsTopic};
 pub use static_quotas::{StaticQuotaConfig, StorageCheck, VolumeLimit};
 
 pub(crate) use cruise_control::CLASS as CRUISE_CONTROL_CLASS;
+pub(super) use cruise_control::is_topic_name;
 
 use std::collections::BTreeMap;
 use std::fmt;
