@@ -1,177 +1,196 @@
-//! Protobuf schemas and payloads, with `protox-parse` and `prost-reflect`.
+//! Protobuf schemas and payloads.
+//!
+//! A schema is `.proto` text or a base64 descriptor. Both become an [`ast::File`], which is printed, and
+//! [`Types`], which are compared and check payloads. `prost-reflect` converts payloads to and from JSON.
 //!
 //! A payload starts with the indexes of its message type in the schema. Its JSON form is Protobuf's JSON mapping,
 //! with field names as in the schema. The key `@type` names the message unless it is the schema's first.
 
+mod ast;
+mod built_in;
+mod compare;
 mod decode;
-mod source;
+mod descriptor;
+mod indexes;
+mod normalize;
+mod options;
+mod parse;
+mod pool;
+mod print;
+mod scan;
+mod serialize;
 #[cfg(test)]
 mod tests;
+mod types;
+mod validate;
+mod wire;
 
+use std::collections::HashSet;
+use std::sync::OnceLock;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use prost::Message as _;
-use prost::encoding::{decode_varint, encode_varint};
-use prost_reflect::{
-    Cardinality, DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage as _,
-    Value,
-};
-use prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 
-use super::limits::MAX_DEPTH;
-use super::schema::Import;
+use self::ast::{Elements, File, ImportKind};
+use self::types::Types;
+use crate::compatibility::{Incompatibility, NewIs};
+use crate::limits::MAX_SCHEMA_BYTES;
+use crate::schema::Import;
 
 const TYPE_KEY: &str = "@type";
-const WELL_KNOWN_PACKAGE: &str = "google.protobuf";
-const WELL_KNOWN_FILES: [&str; 7] =
-    ["any", "duration", "empty", "field_mask", "struct", "timestamp", "wrappers"];
-/// Further types that Confluent's registry resolves without a reference: package, message and fields.
-const BUILT_IN: [(&str, &str, &str); 5] = [
-    ("confluent.type", "Decimal", "bytes value = 1; uint32 precision = 2; int32 scale = 3;"),
-    ("google.type", "Date", "int32 year = 1; int32 month = 2; int32 day = 3;"),
-    ("google.type", "LatLng", "double latitude = 1; double longitude = 2;"),
-    ("google.type", "Money", "string currency_code = 1; int64 units = 2; int32 nanos = 3;"),
-    ("google.type", "TimeOfDay", "int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4;"),
-];
 
 pub(super) struct Schema {
-    file: FileDescriptor,
+    file: Box<File>,
+    types: Box<Types>,
+    /// The bytes and elements that the references leave for the schema's own text.
+    allowance: (usize, Elements),
+    /// Built on first use, because only JSON needs it.
+    pool: OnceLock<Result<DescriptorPool, String>>,
 }
 
 impl Schema {
     pub(super) fn parse(text: &str, imports: &[Import]) -> Result<Schema, String> {
-        let mut own = Vec::new();
+        let (mut bytes, mut elements, mut references) = (MAX_SCHEMA_BYTES, Elements::MAX, Vec::new());
         for Import { name, text } in imports {
-            let file = source::parse(text).map_err(|why| format!("in its reference {name}: {why}"))?;
-            // Some clients register the well-known types too. The library relies on their real definitions.
-            if file.package() != WELL_KNOWN_PACKAGE {
-                own.push(file);
-            }
-        }
-        let root = source::parse(text)?;
-        if root.package() == WELL_KNOWN_PACKAGE {
-            return Err(format!("the package {WELL_KNOWN_PACKAGE} is built in, and cannot be defined"));
-        }
-        own.push(root);
-
-        let global = DescriptorPool::global();
-        let well_known = |name| global.get_file_by_name(&format!("google/protobuf/{name}.proto"));
-        let well_known = WELL_KNOWN_FILES.into_iter().filter_map(well_known);
-        let mut files: Vec<_> = well_known.map(|file| file.file_descriptor_proto().clone()).collect();
-        for (package, name, fields) in BUILT_IN {
-            let defines = |file: &FileDescriptorProto| {
-                file.package() == package && file.message_type.iter().any(|message| message.name() == name)
+            bytes = bytes.saturating_sub(name.len() + text.len());
+            let file = match as_descriptor(text) {
+                Some(encoded) => encoded.and_then(|encoded| read_descriptor(&encoded, None, &mut elements)),
+                None => parse::file(text, &mut elements),
             };
-            if !own.iter().any(defines) {
-                let text = format!("syntax = 'proto3'; package {package}; message {name} {{ {fields} }}");
-                files.push(source::parse(&text)?);
+            references.push(file.map_err(|why| format!("in its reference {name}: {why}"))?);
+        }
+        let link = |file: &File| Types::link(&references.iter().chain([file]).collect::<Vec<_>>());
+        let file = match as_descriptor(text).transpose()? {
+            None => parse::file(text, &mut { elements })?,
+            Some(encoded) => {
+                // The file may declare its own options, so it is read twice. Its text is what a registry
+                // stores, and parsing that applies the same rules to both forms.
+                let types = link(&read_descriptor(&encoded, None, &mut { elements })?)?;
+                let text = print::file(&read_descriptor(&encoded, Some(&types), &mut { elements })?);
+                parse::file(&text, &mut { elements })
+                    .map_err(|why| format!("in the descriptor's text, {why}"))?
+            }
+        };
+        let mut types = link(&file)?;
+        types.fault = types.fault.or_else(|| missing_import(&file, &references, imports));
+        Ok(Schema {
+            file: file.into(),
+            types: types.into(),
+            allowance: (bytes, elements),
+            pool: OnceLock::new(),
+        })
+    }
+
+    pub(super) fn check_new(&self) -> Result<(), String> {
+        if let Some(fault) = &self.types.fault {
+            return Err(fault.clone());
+        }
+        let canonical = self.canonical();
+        if canonical.is_empty() {
+            return Err("the schema is empty".to_owned());
+        }
+        let (normalized, outcome) = normalize::file(&self.file, &self.types);
+        outcome?;
+        // A registry stores one of these texts, and must be able to parse it again.
+        let (bytes, elements) = self.allowance;
+        for text in [canonical, print::file(&normalized)] {
+            if text.len() > bytes {
+                return Err(format!(
+                    "printed, and with its references, it is larger than {} MiB",
+                    MAX_SCHEMA_BYTES >> 20
+                ));
+            }
+            if text.len() > elements.0 {
+                parse::file(&text, &mut { elements })?;
             }
         }
-        files.extend(own);
+        Ok(())
+    }
 
-        // Import statements are not followed: each file sees all earlier ones, so there can be no cycle.
-        for (index, file) in files.iter_mut().enumerate() {
-            file.name = Some(index.to_string());
-            file.dependency = (0..index).map(|earlier| earlier.to_string()).collect();
-        }
-        let mut pool = DescriptorPool::new();
-        pool.add_file_descriptor_protos(files).map_err(|error| error.to_string())?;
-        Ok(Schema { file: pool.files().last().ok_or("the schema is empty")? })
+    pub(super) fn canonical(&self) -> String {
+        print::file(&self.file)
+    }
+
+    pub(super) fn normalized(&self) -> String {
+        print::file(&normalize::file(&self.file, &self.types).0)
+    }
+
+    pub(super) fn serialized(&self) -> String {
+        STANDARD.encode(serialize::file(&self.file, &self.types))
+    }
+
+    pub(super) fn compare(&self, writer: &Schema, new_is: NewIs) -> Result<Vec<Incompatibility>, String> {
+        compare::compare(self, writer, new_is)
+    }
+
+    pub(super) fn validate(&self, mut payload: &[u8]) -> Result<(), String> {
+        let (id, other) = indexes::read(&self.types, &mut payload)?;
+        validate::message(&self.types, id, payload).or_else(|why| match other {
+            Some(other) if validate::message(&self.types, other, payload).is_ok() => Ok(()),
+            _ => Err(why),
+        })
     }
 
     pub(super) fn decode(&self, mut payload: &[u8]) -> Result<String, String> {
-        let indexes = read_indexes(&mut payload).ok_or("the message indexes are invalid")?;
-        let mut message = self.file.messages().nth(indexes[0]);
-        for index in &indexes[1..] {
-            message = message.and_then(|outer| outer.child_messages().nth(*index));
-        }
-        let message =
-            message.ok_or_else(|| format!("the schema has no message at the indexes {indexes:?}"))?;
-        decode::to_json(&message, payload, indexes != [0])
+        let (id, other) = indexes::read(&self.types, &mut payload)?;
+        let fits = |id| validate::message(&self.types, id, payload).is_ok();
+        let id = other.filter(|other| !fits(id) && fits(*other)).unwrap_or(id);
+        let name =
+            (self.types.top.written.first() != Some(&id)).then(|| self.types.message(id).name.as_str());
+        decode::to_json(&self.descriptor(id)?, payload, name)
     }
 
     pub(super) fn encode(&self, mut json: serde_json::Value) -> Result<Vec<u8>, String> {
-        let descriptor = match json.as_object_mut().and_then(|object| object.shift_remove(TYPE_KEY)) {
-            None => self.file.messages().next().ok_or("the schema defines no message")?,
-            Some(name) => {
-                let found = name.as_str().and_then(|name| self.file.parent_pool().get_message_by_name(name));
-                let found = found.filter(|message| message.parent_file() == self.file);
-                found.ok_or_else(|| format!("the schema defines no message {name}"))?
-            }
+        let name = json.as_object_mut().and_then(|object| object.shift_remove(TYPE_KEY));
+        let id = match &name {
+            None => self.types.top.written.first().copied(),
+            Some(name) => name.as_str().and_then(|name| self.types.own_message(name)),
         };
-        let mut payload = write_indexes(&descriptor);
-        let message = DynamicMessage::deserialize(descriptor, json).map_err(|error| error.to_string())?;
-        check_required(&message)?;
-        payload.extend(message.encode_to_vec());
+        let Some((id, mut payload)) = id.and_then(|id| Some((id, indexes::write(&self.types, id)?))) else {
+            return Err(format!(
+                "the schema defines no message{}",
+                name.map_or(String::new(), |it| format!(" {it}"))
+            ));
+        };
+        let message =
+            DynamicMessage::deserialize(self.descriptor(id)?, json).map_err(|error| error.to_string())?;
+        let bytes = message.encode_to_vec();
+        // Consumers reject a message that lacks a required field, and the library does not check for one.
+        validate::message(&self.types, id, &bytes)?;
+        payload.extend(bytes);
         Ok(payload)
     }
-}
 
-/// Reads a count and that many indexes, all zigzag varints. A count of zero stands for the first message.
-fn read_indexes(payload: &mut &[u8]) -> Option<Vec<usize>> {
-    let mut next = || {
-        let zigzag = decode_varint(payload).ok().filter(|zigzag| zigzag % 2 == 0)?;
-        usize::try_from(zigzag / 2).ok()
-    };
-    match next()? {
-        0 => Some(vec![0]),
-        count @ 1..=MAX_DEPTH => (0..count).map(|_| next()).collect(),
-        _ => None,
+    fn descriptor(&self, id: usize) -> Result<MessageDescriptor, String> {
+        let pool = self.pool.get_or_init(|| pool::build(&self.types)).as_ref()?;
+        let name = &self.types.message(id).name;
+        pool.get_message_by_name(&pool::message_name(name)).ok_or_else(|| types::undefined(name))
     }
 }
 
-fn write_indexes(message: &MessageDescriptor) -> Vec<u8> {
-    // A descriptor's path alternates between field numbers of `descriptor.proto` and indexes.
-    let indexes: Vec<u64> = message.path().iter().skip(1).step_by(2).map(|index| *index as u64).collect();
-    if indexes == [0] {
-        return vec![0];
-    }
-    let mut bytes = Vec::new();
-    for number in [indexes.len() as u64].into_iter().chain(indexes) {
-        encode_varint(number * 2, &mut bytes);
-    }
-    bytes
+/// Decodes `text` if it has only the characters of base64. No `.proto` statement is written with those alone.
+fn as_descriptor(text: &str) -> Option<Result<Vec<u8>, String>> {
+    let text = text.trim().trim_end_matches('=');
+    let is_base64 = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/'));
+    (is_base64 && !text.is_empty() && !text.starts_with("//")).then(|| {
+        STANDARD_NO_PAD.decode(text).map_err(|_| "it is neither .proto text nor valid base64".to_owned())
+    })
 }
 
-/// Consumers reject a proto2 message that lacks a required field, and the library does not check for one.
-fn check_required(message: &DynamicMessage) -> Result<(), String> {
-    fn check(value: &Value) -> Result<(), String> {
-        match value {
-            Value::Message(message) => check_required(message),
-            Value::List(items) => items.iter().try_for_each(check),
-            Value::Map(entries) => entries.values().try_for_each(check),
-            _ => Ok(()),
-        }
-    }
-    for field in message.descriptor().fields() {
-        if field.cardinality() == Cardinality::Required && !message.has_field(&field) {
-            return Err(format!("the required field {} is missing", field.full_name()));
-        }
-    }
-    message.fields().try_for_each(|(_, value)| check(value))
+fn read_descriptor(bytes: &[u8], types: Option<&Types>, elements: &mut Elements) -> Result<File, String> {
+    descriptor::read(bytes, types, elements).map_err(|why| format!("invalid base64 descriptor: {why}"))
 }
 
-// SKELETON: replace.
-#[allow(clippy::todo, unused_variables)]
-impl Schema {
-    pub(super) fn check_new(&self) -> Result<(), String> {
-        todo!()
-    }
-    pub(super) fn canonical(&self) -> String {
-        todo!()
-    }
-    pub(super) fn normalized(&self) -> String {
-        todo!()
-    }
-    pub(super) fn validate(&self, payload: &[u8]) -> Result<(), String> {
-        todo!()
-    }
-    pub(super) fn compare(
-        &self,
-        writer: &Schema,
-        new_is: crate::compatibility::NewIs,
-    ) -> Result<Vec<crate::Incompatibility>, String> {
-        todo!()
-    }
-    pub(super) fn serialized(&self) -> String {
-        todo!()
-    }
+/// Names an import that has no reference. A reference that no file imports may stand in for it, as in Karapace.
+fn missing_import(file: &File, references: &[File], imports: &[Import]) -> Option<String> {
+    let names: HashSet<&String> = imports.iter().map(|import| &import.name).collect();
+    let (_, path) = file.imports.iter().find(|(kind, path)| {
+        *kind != ImportKind::Weak && !names.contains(path) && built_in::imported_by(path) == 0
+    })?;
+    let paths = references.iter().chain([file]).flat_map(|file| &file.imports).map(|(_, path)| path);
+    names
+        .is_subset(&paths.collect())
+        .then(|| format!("the import \"{path}\" is not built in; add a reference with that name"))
 }

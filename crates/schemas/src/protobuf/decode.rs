@@ -9,7 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
 
-use super::{TYPE_KEY, WELL_KNOWN_PACKAGE};
+use super::TYPE_KEY;
+use super::wire::{TRUNCATED, UNMATCHED_GROUP};
 use crate::limits::{Budget, JsonWriter, deeper};
 
 /// A step is one value, or about 200 bytes of memory.
@@ -20,16 +21,15 @@ const FIELDS_PER_STEP: usize = 32;
 /// The number of bytes that can be copied in one step. Each level of `Any` copies its content.
 const BYTES_PER_STEP: usize = 256;
 const ANY: &str = "google.protobuf.Any";
-const TRUNCATED: &str = "the data ends in the middle of a field";
 
 pub(super) fn to_json(
     descriptor: &MessageDescriptor,
     bytes: &[u8],
-    is_named: bool,
+    name: Option<&str>,
 ) -> Result<String, String> {
     let mut printer = Printer { out: JsonWriter::for_payload(bytes), budget: Budget::new(MAX_STEPS) };
     let message = printer.read(descriptor, bytes, 0)?;
-    printer.object(&message, is_named.then(|| descriptor.full_name()), 0)?;
+    printer.object(&message, name, 0)?;
     printer.out.finish()
 }
 
@@ -70,7 +70,7 @@ impl Printer {
                     self.measure(kind.as_ref().and_then(Kind::as_message), rest, true, depth)?;
                 }
                 WireType::EndGroup if is_group => return Ok(()),
-                WireType::EndGroup => return Err("a group ends that did not start".to_owned()),
+                WireType::EndGroup => return Err(UNMATCHED_GROUP.to_owned()),
                 WireType::LengthDelimited => {
                     let length = decode_varint(rest).ok().and_then(|length| usize::try_from(length).ok());
                     let mut content = length.and_then(|length| rest.split_off(..length)).ok_or(TRUNCATED)?;
@@ -179,7 +179,26 @@ impl Printer {
 
 /// Whether the JSON mapping has a special form for this type. None of them, except `Any`, contains an `Any`.
 fn has_own_mapping(ty: &MessageDescriptor) -> bool {
-    ty.package_name() == WELL_KNOWN_PACKAGE
+    const NAMES: [&str; 17] = [
+        "Any",
+        "Duration",
+        "Empty",
+        "FieldMask",
+        "ListValue",
+        "Struct",
+        "Timestamp",
+        "Value",
+        "BoolValue",
+        "BytesValue",
+        "DoubleValue",
+        "FloatValue",
+        "Int32Value",
+        "Int64Value",
+        "StringValue",
+        "UInt32Value",
+        "UInt64Value",
+    ];
+    ty.full_name().strip_prefix("google.protobuf.").is_some_and(|name| NAMES.contains(&name))
 }
 
 fn packed_count(kind: &Kind, content: &[u8]) -> usize {
