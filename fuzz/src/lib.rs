@@ -9,6 +9,8 @@ mod log_files;
 pub mod pack;
 mod properties;
 mod records;
+mod registry;
+mod schemas;
 mod seal;
 mod snapshot;
 
@@ -17,6 +19,8 @@ pub use kerberos::{kerberos_files, kerberos_token};
 pub use log_files::log_files;
 pub use properties::properties;
 pub use records::records;
+pub use registry::registry;
+pub use schemas::{avro, json_schema, protobuf};
 pub use snapshot::snapshot;
 
 /// The limit on decompressed size.

@@ -19,7 +19,7 @@ use crate::schema;
 use crate::tally::Tally;
 
 /// The targets and the longest input of each, in bytes.
-const TARGETS: [(&str, usize); 7] = [
+const TARGETS: [(&str, usize); 11] = [
     ("frame", 4096),
     ("records", 8192),
     ("log_files", 16384),
@@ -27,6 +27,10 @@ const TARGETS: [(&str, usize); 7] = [
     ("properties", 4096),
     ("kerberos_token", 4096),
     ("kerberos_files", 4096),
+    ("avro", 4096),
+    ("json_schema", 4096),
+    ("protobuf", 4096),
+    ("registry", 4096),
 ];
 
 /// Seconds for each target unless `--seconds` says otherwise.
