@@ -1,0 +1,160 @@
+//! Follows the committed records of the partition, and notices when its log no longer continues the copy.
+
+use ottla_base::mutant;
+use tracing::{info, warn};
+
+use super::{Call, CallId, Context, Effect, Failure, Position, Reply, Route};
+
+const BACKOFF_MS: i64 = 100;
+
+#[derive(Debug, Clone, Copy, Default)]
+enum Step {
+    #[default]
+    Idle,
+    Fetching {
+        call: CallId,
+        route: Route,
+        sent_ms: i64,
+    },
+    Applying {
+        call: CallId,
+        sent_ms: i64,
+    },
+    Resetting(CallId),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tail {
+    pub(super) position: Position,
+    /// Whether this process has ever applied a batch.
+    pub(super) has_seen_records: bool,
+    /// Whether a barrier has succeeded since the copy was last emptied.
+    pub(super) is_loaded: bool,
+    /// Why the last fetch failed.
+    pub(super) cause: Option<String>,
+    /// Whether the copy has applied a batch since it was last emptied.
+    has_records: bool,
+    step: Step,
+    /// The route and the time before which it is not tried again.
+    backoff: Option<(Route, i64)>,
+    /// The last leader whose log was seen to continue the copy, and its high watermark then.
+    verified: Option<(Route, i64)>,
+    /// No tombstone that the copy lacks was eligible for removal before this time plus `delete.retention.ms`.
+    current_ms: i64,
+}
+
+impl Tail {
+    pub(super) fn awaits(&self, id: CallId) -> bool {
+        matches!(self.step, Step::Fetching { call, .. } | Step::Applying { call, .. } | Step::Resetting(call) if call == id)
+    }
+
+    /// Whether the copy has all that this leader had committed at its last response. A copy that is further behind may lack a
+    /// key altogether: compaction removes a record in favour of a later one.
+    pub(super) fn has_caught_up(&self, leader: Route) -> bool {
+        self.verified.is_some_and(|(route, end)| route == leader && self.position.offset >= end)
+    }
+
+    pub(super) fn forget_topic(&mut self) {
+        (self.verified, self.is_loaded) = (None, false);
+    }
+
+    pub(super) fn poll(&mut self, context: &mut Context) {
+        let leader = context.leader();
+        if let Step::Fetching { call, route, .. } = self.step
+            && Some(route) != leader
+        {
+            context.effects.push(Effect::Cancel(call));
+            self.step = Step::Idle;
+        }
+        let (Step::Idle, Some(route)) = (self.step, leader) else { return };
+        if self.backoff.is_none_or(|(failed, until_ms)| failed != route || context.is_due(until_ms)) {
+            let call = Call::Fetch { route, position: self.position, may_wait: self.has_caught_up(route) };
+            self.step = Step::Fetching { call: context.call(call), route, sent_ms: context.now_ms };
+        }
+    }
+
+    /// Returns a failure if waiting for the copy is pointless.
+    pub(super) fn replied(&mut self, context: &mut Context, reply: Reply) -> Option<Failure> {
+        let (name, offset) = (context.name.clone(), self.position.offset);
+        let refusal = match (std::mem::take(&mut self.step), reply) {
+            (Step::Fetching { route, .. }, _) if Some(route) != context.leader() => return None,
+            (Step::Fetching { route, sent_ms, .. }, Reply::Fetched { records, high_watermark }) => {
+                (self.verified, self.cause) = (Some((route, high_watermark)), None);
+                if !self.has_records || high_watermark <= offset {
+                    self.current_ms = sent_ms;
+                }
+                let retention_ms = context.topic.as_ref().map_or(0, |topic| topic.delete_retention_ms);
+                let may_lack_tombstones = context.now_ms - self.current_ms > retention_ms;
+                if records.is_empty() {
+                    // A leader returns no records below its high watermark while its disk is busy.
+                    self.backoff = (high_watermark > offset).then_some((route, context.now_ms + 1));
+                } else if self.has_records && may_lack_tombstones && !mutant::is("schemas-miss-tombstones") {
+                    info!("loading {name} again: this node was behind for longer than delete.retention.ms");
+                    self.reset(context, 0);
+                } else {
+                    (self.has_records, self.has_seen_records) = (true, true);
+                    self.step = Step::Applying { call: context.call(Call::Apply(records)), sent_ms };
+                }
+                return None;
+            }
+            (Step::Applying { sent_ms, .. }, Reply::Applied { position, .. }) if position.offset > offset => {
+                self.position = position;
+                if self.verified.is_some_and(|(_, end)| position.offset >= end) {
+                    self.current_ms = sent_ms;
+                }
+                return None;
+            }
+            (Step::Resetting(_), Reply::Applied { position, .. }) => {
+                self.position = position;
+                return None;
+            }
+            (Step::Resetting(_), reply) => {
+                context.halt(&format!("its copy could not be emptied ({reply:?})"));
+                return None;
+            }
+            (_, Reply::OutOfRange { start, end }) if start > offset => {
+                // Neither retention nor DeleteRecords applies to such a topic, and compaction keeps the last batch.
+                let is_compacted = start < end && context.topic.as_ref().is_some_and(|it| it.is_compact_only);
+                if is_compacted && !self.has_records {
+                    warn!(
+                        "{name} starts at offset {start}; the schema registry serves the records from there on"
+                    );
+                    self.reset(context, start);
+                    return None;
+                }
+                let cause = format!("the records of {name} before offset {start} were deleted");
+                if self.has_seen_records {
+                    context.halt(&cause);
+                    return None;
+                }
+                let message = format!(
+                    "{cause}, so their IDs could be given to other schemas; set cleanup.policy=compact and restore the \
+                     records, or delete the topic to start an empty registry"
+                );
+                Failure::new(Failure::STORE, message)
+            }
+            (_, Reply::Diverged | Reply::OutOfRange { .. }) if self.has_records => {
+                context.halt(&format!(
+                    "{name} has lost committed records before offset {offset}, for example in an unclean leader election"
+                ));
+                return None;
+            }
+            (_, Reply::Refused(failure)) => failure,
+            (_, Reply::Failed(why)) => return self.retry(context, why),
+            (_, _) => return self.retry(context, format!("no batch was found at offset {offset}")),
+        };
+        self.retry(context, refusal.message.clone());
+        Some(refusal)
+    }
+
+    fn retry(&mut self, context: &Context, why: String) -> Option<Failure> {
+        self.cause = Some(why);
+        self.backoff = context.leader().map(|route| (route, context.now_ms + BACKOFF_MS));
+        None
+    }
+
+    fn reset(&mut self, context: &mut Context, offset: i64) {
+        (self.has_records, self.is_loaded, self.verified) = (false, false, None);
+        self.step = Step::Resetting(context.call(Call::Reset(Position { offset, ..Position::START })));
+    }
+}
