@@ -99,6 +99,7 @@ fn check(
     let lookup = TopicLookup::of(call);
     let result = authorization::check(call, &lookup, access)?;
     let rehearse = |call: &Call<'_>| match call.api() {
+        ApiKey::Produce => handle::produce::check_conditions(call, access),
         ApiKey::ShareFetch => handle::share::check_topics(call, access),
         // These handlers only read. An error recurs when they run again.
         ApiKey::DescribeTopicPartitions | ApiKey::DescribeConfigs => {

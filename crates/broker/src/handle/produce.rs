@@ -3,6 +3,7 @@
 //! partition wait for the transaction coordinator ([`verification`]). Records for a slow disk, and those that roll a
 //! segment, wait in their log directory's queue. ACLs have been checked before, in `dispatch::authorization`.
 
+mod conditional;
 mod failed_batches;
 mod partition_error;
 mod request_checks;
@@ -28,6 +29,7 @@ use crate::partition::{AppendRejection, Appended, Partition, QueuedAppend, with_
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::Call;
 use crate::storage::nonblocking::Retry;
+pub(crate) use conditional::check_conditions;
 use failed_batches::Sent;
 pub(crate) use failed_batches::remember_unknown_topics;
 use partition_error::PartitionError;
@@ -332,6 +334,12 @@ fn append(
     partition.traffic().produce_requests.add(1);
     if let Some(reason) = storage_limit::rejection(call, partition.topic(), request.acks) {
         return Err(PartitionError::from_append(&partition, reason, records.len()));
+    }
+    if let Some(condition) = conditional::condition(call, records) {
+        return match partition.queue_append(records, request.acks, None) {
+            Ok(append) => Ok((partition, Attempted::Queued(append.only_if(condition)))),
+            Err(reason) => Err(PartitionError::from_append(&partition, reason, records.len())),
+        };
     }
     // A malformed header is rejected by the append, with the reason.
     let is_zstd =

@@ -84,7 +84,7 @@ impl Partition {
     }
 
     /// Returns `None`, having appended nothing, if `lock` does.
-    fn append_with<'a>(
+    pub(super) fn append_with<'a>(
         self: &'a Arc<Self>,
         lock: impl Fn() -> Option<MutexGuard<'a, State>>,
         records: &[u8],

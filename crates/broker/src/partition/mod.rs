@@ -10,6 +10,7 @@ mod append;
 pub(crate) mod broker_registry;
 pub(crate) mod catching_up;
 mod compact;
+mod conditional_append;
 pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;
 mod flush;
@@ -41,6 +42,7 @@ use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 pub(crate) use append::{Appended, with_compression_buffers};
+pub(crate) use conditional_append::AppendCondition;
 pub(crate) use flush::PendingFlush;
 pub(crate) use open::OpenError;
 pub(crate) use ottla_replica::{

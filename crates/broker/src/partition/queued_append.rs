@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::append::with_compression_buffers;
-use super::{AppendRejection, Appended, Partition};
+use super::{AppendCondition, AppendRejection, Appended, Partition};
 use crate::lifecycle::clock::wall_ms;
 use crate::storage::dir_io::QueuedBytes;
 
@@ -22,6 +22,7 @@ pub(crate) struct QueuedAppend {
     records: Vec<u8>,
     acks: i16,
     guard: Option<VerificationGuard>,
+    condition: Option<AppendCondition>,
     _memory: QueuedBytes,
 }
 
@@ -54,11 +55,25 @@ impl Partition {
             )
         };
         let memory = self.io.load().reserve(records.len()).ok_or_else(full)?;
-        Ok(QueuedAppend { partition: self.clone(), records: records.to_vec(), acks, guard, _memory: memory })
+        Ok(QueuedAppend {
+            partition: self.clone(),
+            records: records.to_vec(),
+            acks,
+            guard,
+            condition: None,
+            _memory: memory,
+        })
     }
 }
 
 impl QueuedAppend {
+    /// Applies the condition that the batch's header has.
+    pub(crate) fn only_if(mut self, condition: AppendCondition) -> QueuedAppend {
+        AppendCondition::erase(&mut self.records);
+        self.condition = Some(condition);
+        self
+    }
+
     /// Waits for the partition's earlier appends and for a stuck disk, and then appends. Until then it holds no thread, and
     /// fails without having written anything if the leader changes or `deadline` passes.
     pub(crate) async fn run(self, deadline: Instant) -> Result<Appended, AppendRejection> {
@@ -89,6 +104,9 @@ impl QueuedAppend {
     }
 
     fn append(self) -> Result<Appended, AppendRejection> {
+        if let Some(condition) = self.condition {
+            return self.partition.append_if(condition, &self.records, self.acks);
+        }
         with_compression_buffers(|buffers| {
             self.partition.append_produced(&self.records, self.acks, wall_ms(), buffers, self.guard)
         })

@@ -5,6 +5,7 @@ mod batches;
 #[cfg(target_os = "linux")]
 mod cold;
 mod compaction;
+mod conditional_appends;
 mod connections;
 mod dead_letters;
 mod delete_records;

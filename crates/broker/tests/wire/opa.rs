@@ -134,6 +134,18 @@ fn the_policy_decides_and_its_decisions_are_cached() {
 }
 
 #[test]
+fn a_conditional_append_needs_a_decision_on_the_cluster() {
+    for (allows_cluster, expected) in [(true, 0), (false, ErrorCode::InvalidRecord.code())] {
+        let (_server, opa, mut ann) = start("");
+        opa.state.lock().allows_cluster = allows_cluster;
+        assert_eq!(
+            ann.produce("open", 0, crate::conditional_appends::conditional(0, -1)).error_code,
+            expected
+        );
+    }
+}
+
+#[test]
 fn a_waiting_request_has_no_effect_keeps_its_order_and_delays_no_other_connection() {
     let (server, opa, mut ann) = start("");
     server.topic("known", 1, &[]);

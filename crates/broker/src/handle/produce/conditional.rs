@@ -1,0 +1,27 @@
+//! Authorizes [conditional appends](AppendCondition). They are for brokers: any other client's batch is rejected for its base
+//! offset, as by Apache Kafka.
+
+use ottla_protocol::messages::ProduceRequestView;
+use ottla_security::authorizer::{Access, Operation, Resource};
+
+use crate::partition::AppendCondition;
+use crate::request::Call;
+
+fn is_broker(access: &Access) -> bool {
+    access.authorize(Operation::ClusterAction, Resource::Cluster)
+}
+
+/// Returns the batch's condition, if it has one and the client may set it.
+#[inline]
+pub(super) fn condition(call: &Call<'_>, records: &[u8]) -> Option<AppendCondition> {
+    AppendCondition::of(records).filter(|_| call.access().is_none_or(|access| is_broker(&access)))
+}
+
+/// Makes the check that [`condition`] will make, so that Open Policy Agent is queried first.
+pub(crate) fn check_conditions(call: &Call<'_>, access: &Access) {
+    let Ok(request) = call.view::<ProduceRequestView<'_>>() else { return };
+    let mut partitions = request.topic_data.iter().flat_map(|topic| topic.partition_data.iter());
+    if partitions.any(|data| AppendCondition::of(data.records.unwrap_or_default()).is_some()) {
+        is_broker(access);
+    }
+}
