@@ -24,14 +24,17 @@ pub(crate) enum Alarm {
     InvalidSetting,
     /// A checkpoint file was lost. The subject is its path.
     LostCheckpoint,
+    /// The schema registry's topic has lost records that this node has read. The subject is the topic.
+    LostSchemas,
 }
 
 impl Alarm {
-    const ALL: [(Alarm, &str); 4] = [
+    const ALL: [(Alarm, &str); 5] = [
         (Alarm::OfflineLog, "offline_log"),
         (Alarm::StrayLog, "stray_log"),
         (Alarm::InvalidSetting, "invalid_setting"),
         (Alarm::LostCheckpoint, "lost_checkpoint"),
+        (Alarm::LostSchemas, "lost_schemas"),
     ];
 }
 

@@ -37,6 +37,7 @@ pub use config::loggers::{LogLevel, LoggingController, set_logging_controller};
 #[allow(deprecated)]
 pub use deprecated::{Door, FigureKind, Observation, Tell};
 pub use lifecycle::Phase;
+pub use lifecycle::supervise::is_panic_caught;
 pub use node::Node;
 pub use ottla_status::{
     Family, HistogramSample, MetricSink, MetricType, NodeStatus, RestartCheck, SaslListener, State,

@@ -219,6 +219,7 @@ impl Node {
         controller.leave_cluster();
         lifecycle.enter(Phase::Stopping);
         services.tier.iter().for_each(|tier| tier.stop(true));
+        services.schemas.stop();
         services.fetchers.stop(&services.replicas);
         services.movers.stop(&services.replicas);
         // Abort writes that are waiting for disk space.
@@ -245,6 +246,7 @@ impl Node {
         // Abort writes that are waiting for disk space.
         services.volumes.stop();
         self.end_threads();
+        services.schemas.stop();
         services.fetchers.stop(&services.replicas);
         services.movers.stop(&services.replicas);
         services.controller().abandon();

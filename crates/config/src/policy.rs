@@ -39,6 +39,8 @@ pub struct Violation {
 #[derive(Debug, Clone, Default)]
 pub struct TopicPolicy {
     exempt: Option<Re2Pattern>,
+    /// The schema registry's topic, which is exempt too.
+    schemas_topic: Option<String>,
     rules: Vec<Rule>,
 }
 
@@ -180,7 +182,8 @@ impl TopicPolicy {
 
     /// Reads the rules from validated settings, and adds the invalid ones to `errors`.
     pub(crate) fn read(settings: &Settings, errors: &mut Vec<Problem>) -> TopicPolicy {
-        let mut policy = TopicPolicy::default();
+        let schemas_topic = settings.text("ottla.schema.registry.topic");
+        let mut policy = TopicPolicy { schemas_topic, ..TopicPolicy::default() };
         for (key, setting) in settings.iter().filter(|(key, _)| is_key(key)) {
             let value = java_trim(&setting.value);
             let text = format!("{key}={}", if settings.is_provided(key) { "[hidden]" } else { value });
@@ -210,7 +213,10 @@ impl TopicPolicy {
 
     /// Returns the first rule that `failure` finds a fault with.
     fn check(&self, topic: &str, failure: impl Fn(&Rule) -> Option<String>) -> Result<(), Violation> {
-        if INTERNAL.contains(&topic) || self.exempt.as_ref().is_some_and(|it| it.matches(topic) == Ok(true)) {
+        if INTERNAL.contains(&topic)
+            || self.schemas_topic.as_deref() == Some(topic)
+            || self.exempt.as_ref().is_some_and(|it| it.matches(topic) == Ok(true))
+        {
             return Ok(());
         }
         match self.rules.iter().find_map(|rule| Some((rule, failure(rule)?))) {

@@ -114,6 +114,9 @@ fn install(settings: Settings, destinations: Vec<Destination>) -> io::Result<()>
     let lines = tracing_subscriber::fmt::layer().event_format(lines).with_writer(appenders);
     tracing_subscriber::registry().with(filter).with(lines).init();
     std::panic::set_hook(Box::new(|panic| {
+        if ottla_broker::is_panic_caught() {
+            return tracing::error!("panic, which fails one request: {panic}");
+        }
         // A panic means a broken invariant, so no thread can trust the state in memory. Aborting leaves no
         // clean-shutdown marker, so the next start recovers the logs, and the service manager sees a failure.
         tracing::error!("panic: {panic}");

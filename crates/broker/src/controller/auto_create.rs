@@ -75,26 +75,36 @@ impl ControllerHost {
         &self,
         topics: Vec<CreatableTopic>,
     ) -> Result<CreateTopicsResponse, Unavailable> {
+        self.request_own_topics(topics, false).await
+    }
+
+    /// Sends CreateTopics as this node's own principal.
+    pub(crate) async fn request_own_topics(
+        &self,
+        topics: Vec<CreatableTopic>,
+        validate_only: bool,
+    ) -> Result<CreateTopicsResponse, Unavailable> {
+        let timeout = self.creation_timeout();
+        let request = CreateTopicsRequest { topics, timeout_ms: timeout.as_millis() as i32, validate_only };
         // The controller derives the principal from the node's token, so the node cannot name it in an Envelope.
         let config = self.replicas.config();
         let mechanism = config.settings().text("sasl.mechanism.controller.protocol");
         if config.listeners.controller_protocol.uses_sasl()
             && mechanism.is_some_and(|name| name == "OAUTHBEARER")
         {
-            return self.create_topics_directly(topics).await;
+            return self.create_topics_directly(request).await;
         }
         let own = Client::own(self.replicas.dynamic_config().outbound().own.clone());
-        self.create_topics_for(&own, topics).await
+        self.decide_or_forward((request, CreateTopicsRequest::MAX_VERSION), &own, timeout, decide_creation)
+            .await
     }
 
     /// Creates topics as the principal of this node's connection to the active controller, without an Envelope.
     async fn create_topics_directly(
         &self,
-        topics: Vec<CreatableTopic>,
+        request: CreateTopicsRequest,
     ) -> Result<CreateTopicsResponse, Unavailable> {
         let timeout = self.creation_timeout();
-        let request =
-            CreateTopicsRequest { topics, timeout_ms: timeout.as_millis() as i32, validate_only: false };
         let request = Arc::new(request);
         let here = |left: Duration| {
             let request = request.clone();

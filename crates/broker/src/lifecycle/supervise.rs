@@ -2,8 +2,10 @@
 //! of running on without heartbeats, fetches or ISR changes.
 //!
 //! Panics are not caught: a panic means a broken invariant, so the state in memory cannot be trusted. The `ottla`
-//! program aborts in its panic hook. A program that embeds a node keeps its own hook, and sees the node fail.
+//! program aborts in its panic hook. A program that embeds a node keeps its own hook, and sees the node fail. The one
+//! exception is work that only reads, such as comparing a client's schemas: see [`is_panic_caught`].
 
+use std::cell::Cell;
 use std::sync::{Arc, LazyLock, Weak};
 
 use crate::lifecycle::Lifecycle;
@@ -29,6 +31,25 @@ impl Drop for Supervised {
             lifecycle.fail(&format!("the {} panicked", self.name));
         }
     }
+}
+
+thread_local! {
+    static IS_CATCHING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether a panic on this thread would now fail only one request, and leave the node's state intact. A panic hook
+/// that ends the process should return instead.
+pub fn is_panic_caught() -> bool {
+    IS_CATCHING.get()
+}
+
+/// Runs work that changes no shared state. Returns `None` if it panics.
+#[cfg(feature = "schema-registry")]
+pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Option<T> {
+    let was_catching = IS_CATCHING.replace(true);
+    let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
+    IS_CATCHING.set(was_catching);
+    result.ok()
 }
 
 /// Panics if the process was started with `OTTLA_TEST_PANIC=<name>`, so that the panic policy can be tested in the shipped

@@ -24,6 +24,7 @@ use crate::metadata::cache::MetadataCache;
 use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, DirQueues, LocalLogs};
 use crate::network::listen::BoundListener;
 use crate::partition::ReplicaManager;
+use crate::registry::SchemaStore;
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
 use crate::services::Services;
@@ -71,7 +72,7 @@ pub(super) fn services(
         fetchers: Arc::default(),
         movers: Arc::default(),
         cleaners: Arc::default(),
-        schemas: Arc::default(),
+        schemas: Arc::new(SchemaStore::new(&replicas)),
         tier: TieredStorage::open(&replicas)?,
         volumes: Arc::new(volumes),
         admission: ConnectionQuotas::new(connections::Limits::of(file, file)),
@@ -184,6 +185,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "housekeeping", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
     services.start_plugins();
+    services.schemas.attach(controller);
     services.tier.iter().for_each(|tier| tier.start(controller));
     // The history shares this task's timer, so that it adds no wake-up.
     let sampled = services.clone();
