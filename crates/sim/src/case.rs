@@ -4,7 +4,7 @@ use std::fmt;
 
 use clap::ValueEnum as _;
 
-use crate::{cluster, plan};
+use crate::{cluster, plan, registry};
 
 /// The kind of simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -29,6 +29,8 @@ pub enum Kind {
     Principals,
     /// A cluster whose topic uses tiered storage (KIP-405).
     Tiered,
+    /// The schema registry on several nodes.
+    Registry,
 }
 
 impl fmt::Display for Kind {
@@ -44,6 +46,7 @@ impl fmt::Display for Kind {
             Kind::Shares => "shares",
             Kind::Principals => "principals",
             Kind::Tiered => "tiered",
+            Kind::Registry => "registry",
         })
     }
 }
@@ -75,6 +78,11 @@ impl Reduction {
         plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
         plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
         plan.observers = plan.observers.min(self.most.unwrap_or(usize::MAX));
+    }
+
+    pub(crate) fn registry(&self, plan: &mut registry::plan::Plan) {
+        plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
+        plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
     }
 
     pub(crate) fn cluster(&self, plan: &mut cluster::plan::Plan) {
@@ -138,6 +146,11 @@ impl Case {
             Kind::Quorum => {
                 let mut plan = plan::Plan::of_seed(self.seed);
                 self.reduction.quorum(&mut plan);
+                (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
+            }
+            Kind::Registry => {
+                let mut plan = registry::plan::Plan::of_seed(self.seed);
+                self.reduction.registry(&mut plan);
                 (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
             }
             _ => {

@@ -5,8 +5,9 @@
 //! The simulator runs on one thread with a virtual clock, and the seed is its only source of randomness. A
 //! seed that fails does so every time, on every machine.
 //!
-//! There are two simulations. The top-level modules simulate the metadata quorum alone. `cluster` simulates a
-//! whole cluster on top of such a quorum, optionally with groups, transactions and other workloads.
+//! There are three simulations. The top-level modules simulate the metadata quorum alone. `cluster` simulates a
+//! whole cluster on top of such a quorum, optionally with groups, transactions and other workloads. `registry` simulates the
+//! schema registry over a model of its partition.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -22,6 +23,7 @@
 //! | `case` | a simulation kind and a seed, optionally reduced |
 //! | `run` | running seeds and the corpus, the determinism check, shrinking |
 //! | `cluster` | controllers, brokers, partitions and clients |
+//! | `registry` | the nodes of a schema registry, and its clients |
 //! | `mutants` | injected bugs that the simulator must find |
 
 // Not published: `pub` here means "for the rest of the simulator".
@@ -40,6 +42,7 @@ mod plan;
 mod proposals;
 mod queue;
 mod random;
+mod registry;
 pub mod run;
 mod trace;
 mod words;

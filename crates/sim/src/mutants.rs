@@ -56,6 +56,10 @@ const fn in_principals(name: &'static str, bug: &'static str, seeds: u64) -> Mut
     Mutant { name, bug, seeds, kind: Kind::Principals }
 }
 
+const fn in_registry(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
+    Mutant { name, bug, seeds, kind: Kind::Registry }
+}
+
 /// All mutants. The table in `docs/SIMULATOR.md` is generated from this list.
 pub const MUTANTS: &[Mutant] = &[
     mutant("vote-unsynced", "quorum: a vote is written but not fsynced", 200),
@@ -448,6 +452,36 @@ pub const MUTANTS: &[Mutant] = &[
     in_tiered(
         "tier-expiry-awaits-upload",
         "replica: expired local segments stay until they are uploaded",
+        400,
+    ),
+    in_registry(
+        "schemas-append-unconditional",
+        "sim: the leader appends a conditional batch wherever its log ends",
+        200,
+    ),
+    in_registry(
+        "schemas-leader-unconfirmed",
+        "registry: a read trusts the high watermark of a leader that may be deposed",
+        200,
+    ),
+    in_registry(
+        "schemas-join-running-barrier",
+        "registry: a read uses a barrier that began before it arrived",
+        200,
+    ),
+    in_registry(
+        "schemas-lease-not-awaited",
+        "registry: a hard delete is acknowledged while other nodes serve its ID by lease",
+        200,
+    ),
+    in_registry(
+        "schemas-doubt-acknowledged",
+        "registry: a write whose response was lost counts as committed",
+        200,
+    ),
+    in_registry(
+        "schemas-miss-tombstones",
+        "registry: a copy that was behind for longer than `delete.retention.ms` is kept",
         400,
     ),
 ];

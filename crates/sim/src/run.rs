@@ -79,6 +79,13 @@ pub fn case(case: &Case, keep: usize) -> RunResult {
             forget_if_broken(&result, world);
             result
         }
+        Kind::Registry => {
+            let mut world = crate::registry::World::new(case.seed, keep, |plan| reduction.registry(plan));
+            let failure = catch_failure(|| world.live());
+            let result = result(case, failure, world.now, &world.trace, world.acknowledged());
+            forget_if_broken(&result, world);
+            result
+        }
         _ => {
             let mut world = Cluster::new(case.seed, case.kind, keep, |plan| reduction.cluster(plan));
             let failure = catch_failure(|| live_cluster(&mut world));
