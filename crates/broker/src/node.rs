@@ -2,6 +2,8 @@
 
 mod check;
 mod parts;
+#[cfg_attr(not(feature = "schema-registry"), path = "node/no_registry_port.rs")]
+mod registry_port;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -28,6 +30,7 @@ use crate::network::threads::NetworkThreads;
 use crate::services::Services;
 use crate::start_error::StartError;
 use crate::storage::dirs;
+use registry_port::RegistryPort;
 
 /// A running broker, controller or combined node (Kafka's `KafkaRaftServer`).
 ///
@@ -46,6 +49,7 @@ use crate::storage::dirs;
 pub struct Node {
     services: Arc<Services>,
     acceptor: Mutex<Option<Acceptor>>,
+    registry_port: RegistryPort,
     /// The loop that runs the node's timers and background tasks.
     main: Mutex<Option<EventLoop>>,
     watchdog: Mutex<Option<Arc<Watchdog>>>,
@@ -121,6 +125,7 @@ impl Node {
         let dirs = dirs::open(&config)?;
         let outbound = OutboundSecurity::of(&config)?;
         let sockets = listen::bind_all(&config, sockets)?;
+        let registry_port = RegistryPort::bind(&config)?;
         let bound: Vec<(String, SocketAddr)> =
             sockets.iter().map(|s| (s.listener_name.to_string(), s.address)).collect();
         let port = |name: &str| bound.iter().find(|(bound, _)| bound == name).map(|(_, at)| at.port());
@@ -130,6 +135,7 @@ impl Node {
         let node = Arc::new(Node {
             services,
             acceptor: Mutex::default(),
+            registry_port,
             main: Mutex::default(),
             watchdog: Mutex::default(),
             ahead_ms: AtomicI64::new(0),
@@ -201,7 +207,7 @@ impl Node {
         *self.main.lock() = Some(main);
         let threads = NetworkThreads::new(services.clone(), watchdog);
         *self.acceptor.lock() = Some(Acceptor::start(sockets, services, threads)?);
-        Ok(())
+        self.registry_port.start(services)
     }
 
     /// Performs a controlled shutdown: transfers leadership, closes the connections, flushes the logs and
@@ -311,6 +317,7 @@ impl Node {
 
     /// Stops the main thread, the acceptor and the network threads.
     fn end_threads(&self) {
+        self.registry_port.stop();
         let main = self.main.lock().take();
         main.iter().for_each(EventLoop::begin_stop);
         if let Some(acceptor) = self.acceptor.lock().take() {
@@ -357,6 +364,17 @@ impl Node {
     /// Returns each listener's name and bound address. Use it to find a port that was configured as 0.
     pub fn bound(&self) -> &[(String, SocketAddr)] {
         self.services.lifecycle.bound()
+    }
+
+    /// Returns the bound address of the schema registry, or `None` if `ottla.schema.registry.listener` is not set. Use it to
+    /// find a port that was configured as 0.
+    pub fn schema_registry_address(&self) -> Option<SocketAddr> {
+        self.registry_port.address()
+    }
+
+    /// Returns a URL of this node's schema registry that works on this machine, or `None` if it serves none.
+    pub fn schema_registry_url(&self) -> Option<String> {
+        self.registry_port.url()
     }
 
     /// Returns the address at which an in-process client can connect without credentials, and whether it is a
@@ -440,11 +458,13 @@ impl Node {
     /// Calls `sink` with every latency histogram of this node. The histograms of a family are consecutive.
     pub fn histograms(&self, sink: &mut dyn FnMut(HistogramSample<'_>)) {
         self.services.histograms(sink);
+        self.registry_port.report_histograms(sink);
     }
 
     /// Calls `sink` with every metric sample of this node. The samples of a family are consecutive.
     pub fn measure(&self, sink: &mut MetricSink<'_>) {
         self.services.measure(sink);
+        self.registry_port.report_metrics(sink);
     }
 
     /// Passes the metrics that clients push (KIP-714) to `take`, as encoded OpenTelemetry `MetricsData` whose

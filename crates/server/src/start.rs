@@ -225,13 +225,9 @@ pub(crate) fn start(
         }
         if let StartError::Bind { address, listener, source } = &error
             && source.kind() == std::io::ErrorKind::AddrNotAvailable
+            && let Some((_, written)) = listeners.iter().find(|(name, _)| name == listener)
         {
-            let written = listeners.iter().find(|(name, _)| name == listener).map(|(_, text)| text.as_str());
-            text.push_str(&addresses::explain_foreign_address(
-                written.unwrap_or(listener),
-                listener,
-                *address,
-            ));
+            text.push_str(&addresses::explain_foreign_address(written, listener, *address));
         }
         if let StartError::NotFormatted { path } = &error
             && let Err(why) = ottla_tools::storage::check_directory_name(&path.to_string_lossy())

@@ -9,7 +9,7 @@ use ottla_protocol::Listener;
 use ottla_security::Principal;
 use ottla_security::sasl::SaslMechanism as Mechanism;
 use ottla_security::sasl::authenticator::{Authenticator, AuthenticatorStep};
-use ottla_security::tls::{self, distinguished_name};
+use ottla_security::tls;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -24,6 +24,7 @@ use crate::request::memory::FREE_BYTES;
 use crate::request::session::{Login, Session, log_auth_failure, sasl_step};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
+use crate::security::principal::of_certificate;
 use crate::security::{ListenerSecurity, Sasl, SecurityConfig};
 
 /// The first byte of every TLS connection: a handshake record.
@@ -108,23 +109,7 @@ async fn negotiate(
         return Ok((Transport::Tls(Box::new(stream.into())), principal, Some(login)));
     }
     let own = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let principal = match own {
-        None => Principal::anonymous(),
-        Some(certificate) => {
-            // As in Apache Kafka, an empty subject is a name too. SPIFFE certificates have one.
-            let name = distinguished_name(certificate)
-                .ok_or_else(|| HandshakeError::Failed("the client's certificate is malformed".to_owned()))?;
-            let failed = |error| {
-                HandshakeError::Failed(format!("ssl.principal.mapping.rules failed for {name}: {error}"))
-            };
-            let user = rules
-                .mapping
-                .try_name(&name)
-                .map_err(failed)?
-                .filter(|user| !user.is_empty() || name.is_empty());
-            Principal::user(&user.ok_or_else(|| HandshakeError::Failed(format!("No rules apply to {name}")))?)
-        }
-    };
+    let principal = of_certificate(own, &rules.mapping).map_err(HandshakeError::Failed)?;
     Ok((Transport::Tls(Box::new(stream.into())), principal, None))
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn check_address(
     bind_socket(config, &ottla_config::Listener { port, ..wanted.clone() }).map(drop)
 }
 
-fn bind_socket(
+pub(crate) fn bind_socket(
     config: &NodeConfig,
     wanted: &ottla_config::Listener,
 ) -> Result<(std::net::TcpListener, SocketAddr), StartError> {

@@ -245,7 +245,7 @@ impl SecurityConfig {
         Ok(self)
     }
 
-    fn of(config: &NodeConfig, listener: &Listener) -> Result<SecurityConfig, StartError> {
+    pub(crate) fn of(config: &NodeConfig, listener: &Listener) -> Result<SecurityConfig, StartError> {
         let keys = ListenerConfig::of(config, listener);
         let mapping = keys.mapping()?;
         let tls = if listener.protocol.uses_tls() { Some(keys.tls()?) } else { None };

@@ -372,3 +372,37 @@ fn acl_requests_are_authorized_and_then_fail() {
         opa.state.lock().allows_cluster = true;
     }
 }
+
+#[cfg(feature = "schema-registry")]
+#[test]
+fn the_policy_decides_in_the_schema_registry() {
+    let registry =
+        "ottla.schema.registry.listener=127.0.0.1:0\nottla.schema.registry.security.listener.name=LOGIN";
+    let (server, opa, _ann) = start(&format!("{NO_CACHE}{registry}"));
+    let send = |request: &str, body: &str| {
+        let (mut stream, mut response) =
+            (TcpStream::connect(server.node.schema_registry_address().unwrap()).unwrap(), String::new());
+        // The credentials are ann:a.
+        let headers =
+            "Host: a\r\nConnection: close\r\nContent-Type: application/json\r\nAuthorization: Basic YW5uOmE=";
+        let text = format!("{request} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(text.as_bytes()).unwrap();
+        stream.read_to_string(&mut response).unwrap();
+        (response[9..12].parse::<u16>().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
+    };
+    let register =
+        |subject: &str| send(&format!("POST /subjects/{subject}/versions"), r#"{"schema":"\"long\""}"#).0;
+    wait_until("a schema is registered", || register("open-value") == 200);
+    assert_eq!([register("secret-value"), register("shared")], [403, 403]);
+    opa.state.lock().allows_cluster = true;
+    assert_eq!(register("shared"), 200);
+    opa.state.lock().allows_cluster = false;
+    assert_eq!(send("GET /subjects", ""), (200, r#"["open-value"]"#.to_owned()));
+    assert_eq!(send("GET /schemas/ids/1", "").0, 200);
+    opa.state.lock().garbage = Some((500, "{}"));
+    assert_eq!(
+        [register("open-key"), send("GET /schemas/ids/1", "").0, send("GET /subjects", "").0],
+        [503; 3]
+    );
+    assert_eq!(metrics(&server)["ottla_schema_registry_requests_total{status=\"403\"}"], 2.0);
+}

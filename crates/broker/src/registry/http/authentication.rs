@@ -1,0 +1,211 @@
+//! Basic and Bearer authentication with the users and the token issuer of a SASL listener.
+
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{AUTHORIZATION, HeaderMap};
+use ottla_config::{Listener, NodeConfig};
+use ottla_registry::Response;
+use ottla_security::Principal;
+use ottla_security::sasl::SaslMechanism as Mechanism;
+use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash};
+use parking_lot::Mutex;
+use subtle::ConstantTimeEq as _;
+
+use super::connections::Client;
+use super::exchange::unavailable;
+use crate::lifecycle::clock::wall_ms;
+use crate::security::issuer::Bearer;
+use crate::security::{Sasl, SecurityConfig};
+use crate::start_error::StartError;
+
+/// How long a connection's token is not verified again. The issuer may have withdrawn its key meanwhile.
+const TOKEN_RECHECK_MS: i64 = 10_000;
+const INVALID_PASSWORD: &str = "invalid username or password";
+
+/// The last successful authentication of a connection. A proxy may send the requests of many users over one.
+#[derive(Default)]
+pub(super) struct LastLogin(Mutex<Option<Login>>);
+
+struct Login {
+    header: Vec<u8>,
+    /// The listener's configuration at the time. A changed PLAIN password replaces it.
+    rules: Arc<SecurityConfig>,
+    principal: Principal,
+    proof: Proof,
+}
+
+/// What a login depends on, besides the listener's configuration.
+enum Proof {
+    Plain,
+    /// The credential's key in the metadata, and its stored key.
+    Scram((i8, String), Vec<u8>),
+    Token {
+        until_ms: i64,
+    },
+}
+
+enum Failure {
+    /// The reason is only logged.
+    Invalid(String),
+    Overloaded,
+}
+
+fn invalid(why: &str) -> Failure {
+    Failure::Invalid(why.to_owned())
+}
+
+fn accepts_passwords(sasl: &Sasl) -> bool {
+    sasl.mechanisms.iter().any(|(mechanism, _)| matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_)))
+}
+
+/// Returns the verifier of signed tokens. Anyone can forge an unsigned one.
+fn issuer(sasl: &Sasl) -> Option<&Bearer> {
+    sasl.bearer.as_ref().filter(|bearer| matches!(bearer, Bearer::Signed(_)))
+}
+
+/// Rejects a SASL listener through which no client could authenticate over HTTP.
+pub(super) fn check_mechanisms(config: &NodeConfig, listener: &Listener) -> Result<(), StartError> {
+    // The listener reports its own errors.
+    let sasl = SecurityConfig::of(config, listener).ok().and_then(|rules| rules.sasl);
+    if sasl.is_none_or(|sasl| accepts_passwords(&sasl) || issuer(&sasl).is_some()) {
+        return Ok(());
+    }
+    Err(StartError::setting(format!(
+        "ottla.schema.registry.security.listener.name: listener {} has no mechanism that the schema registry supports; name a listener with PLAIN, SCRAM, signed OAUTHBEARER tokens or client certificates",
+        listener.name
+    )))
+}
+
+/// Returns the values of WWW-Authenticate.
+pub(super) fn challenges(client: &Client) -> impl Iterator<Item = &'static str> + use<> {
+    let rules = client.shared.security.as_ref().map(|security| security.current.load_full());
+    let sasl = rules.as_ref().and_then(|rules| rules.sasl.as_ref());
+    let basic =
+        sasl.is_some_and(accepts_passwords).then_some(r#"Basic realm="Schema Registry", charset="UTF-8""#);
+    basic.into_iter().chain(sasl.and_then(issuer).map(|_| r#"Bearer realm="Schema Registry""#))
+}
+
+/// Returns the principal of a request.
+pub(super) async fn authenticate(client: &Client, headers: &HeaderMap) -> Result<Principal, Response> {
+    let Some(security) = client.shared.security.as_ref().filter(|it| it.listener.protocol.uses_sasl()) else {
+        return Ok(client.principal.clone());
+    };
+    let rules = security.current.load_full();
+    let (Some(sasl), Some(header)) = (&rules.sasl, headers.get(AUTHORIZATION)) else {
+        return Err(Response::error(
+            40101,
+            "authentication is required: send the credentials of a Kafka user",
+        ));
+    };
+    let is_same = |login: &Login| {
+        bool::from(login.header.ct_eq(header.as_bytes()))
+            && Arc::ptr_eq(&login.rules, &rules)
+            && login.proof.holds(client)
+    };
+    let known =
+        client.login.0.lock().as_ref().filter(|login| is_same(login)).map(|login| login.principal.clone());
+    if let Some(principal) = known {
+        return Ok(principal);
+    }
+    // Boxed, because most requests do not get here.
+    match Box::pin(verify(client, sasl, header.to_str().unwrap_or_default())).await {
+        Ok((principal, proof)) => {
+            let login =
+                Login { header: header.as_bytes().to_vec(), rules, principal: principal.clone(), proof };
+            *client.login.0.lock() = Some(login);
+            Ok(principal)
+        }
+        Err(Failure::Overloaded) => Err(unavailable("too many passwords are waiting to be checked")),
+        Err(Failure::Invalid(why)) => {
+            client.shared.log_failed_authentication(client.address, &why);
+            tokio::time::sleep(sasl.failure_delay).await;
+            Err(Response::error(
+                40101,
+                "authentication failed: the credentials are invalid; the broker's log has the reason",
+            ))
+        }
+    }
+}
+
+impl Proof {
+    fn holds(&self, client: &Client) -> bool {
+        match self {
+            Proof::Plain => true,
+            Proof::Scram(key, stored) => client
+                .shared
+                .node
+                .metadata
+                .image()
+                .scram
+                .get(key)
+                .is_some_and(|known| known.stored_key[..] == stored[..]),
+            Proof::Token { until_ms } => wall_ms() < *until_ms,
+        }
+    }
+}
+
+async fn verify(client: &Client, sasl: &Sasl, header: &str) -> Result<(Principal, Proof), Failure> {
+    let (scheme, value) = header.split_once(' ').unwrap_or_default();
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return verify_token(sasl, value.trim()).await;
+    }
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return Err(invalid("the Authorization header is neither Basic nor Bearer"));
+    }
+    let text = STANDARD.decode(value.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let pair = text.as_ref().and_then(|text| text.split_once(':'));
+    let (user, password) =
+        pair.ok_or_else(|| invalid("the Basic credentials are not user:password in base64"))?;
+    if user.is_empty() || password.is_empty() {
+        return Err(invalid(INVALID_PASSWORD));
+    }
+    let is_plain =
+        sasl.passwords.get(user).is_some_and(|known| known.as_bytes().ct_eq(password.as_bytes()).into());
+    let proof = if is_plain { Proof::Plain } else { verify_scram(client, sasl, user, password).await? };
+    Ok((Principal::user(user), proof))
+}
+
+/// Derives the stored key for each SCRAM mechanism of the listener. A missing credential costs a derivation too, so that
+/// the time of a failure does not show which users exist.
+async fn verify_scram(client: &Client, sasl: &Sasl, user: &str, password: &str) -> Result<Proof, Failure> {
+    let image = client.shared.node.metadata.image();
+    let mut candidates: Vec<(Hash, Vec<u8>, i32, Vec<u8>)> = Vec::new();
+    for (mechanism, _) in &sasl.mechanisms {
+        let Mechanism::Scram(hash) = *mechanism else { continue };
+        match image.scram.get(&(hash.code(), user.to_owned())) {
+            Some(known) => {
+                candidates.insert(0, (hash, known.salt.to_vec(), known.iterations, known.stored_key.to_vec()))
+            }
+            // No key is empty.
+            None => candidates.push((hash, b"unknown user".to_vec(), DEFAULT_ITERATIONS, Vec::new())),
+        }
+    }
+    drop(image);
+    if candidates.is_empty() {
+        return Err(invalid(INVALID_PASSWORD));
+    }
+    let (user, password) = (user.to_owned(), password.to_owned());
+    let derive = move || {
+        candidates.into_iter().find_map(|(hash, salt, iterations, stored)| {
+            let iterations = NonZeroU32::new(iterations.try_into().ok()?)?;
+            let keys = hash.keys(&hash.salted_password(&password, &salt, iterations));
+            bool::from(keys.stored.ct_eq(&stored)).then(|| Proof::Scram((hash.code(), user.clone()), stored))
+        })
+    };
+    let proof = client.shared.key_derivations.run(derive).await.ok_or(Failure::Overloaded)?;
+    proof.ok_or_else(|| invalid(INVALID_PASSWORD))
+}
+
+async fn verify_token(sasl: &Sasl, token: &str) -> Result<(Principal, Proof), Failure> {
+    let issuer =
+        issuer(sasl).ok_or_else(|| invalid("the listener does not accept signed OAUTHBEARER tokens"))?;
+    // It finds the key's ID in a SASL message.
+    issuer.prepare(format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()).await;
+    let now_ms = wall_ms();
+    let identity = issuer.verify(token, now_ms).map_err(|error| Failure::Invalid(error.why))?;
+    let until_ms = identity.expires_ms.unwrap_or(i64::MAX).min(now_ms + TOKEN_RECHECK_MS);
+    Ok((Principal::user(&identity.user), Proof::Token { until_ms }))
+}
