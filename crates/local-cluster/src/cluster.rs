@@ -46,14 +46,14 @@ impl Cluster {
     /// Creates a cluster in `dir`, on reserved ports (see [`HeldPorts`]). Log directories that are already
     /// formatted are reused.
     pub fn create(binary: impl AsRef<Path>, dir: &Path, topology: Topology) -> Result<Cluster> {
-        let ports = HeldPorts::take(topology.brokers() + topology.controllers())?;
+        let ports = HeldPorts::take(topology.ports())?;
         let mut cluster = Cluster::create_at(binary, dir, topology, ports.numbers())?;
         cluster._ports = Some(ports);
         Ok(cluster)
     }
 
     /// Like [`Cluster::create`], but with the given ports: one for each broker in order of id, then one for
-    /// each controller.
+    /// each controller, then those of the [schema registries](Topology::schema_registry).
     pub fn create_at(
         binary: impl AsRef<Path>,
         dir: &Path,
@@ -117,6 +117,12 @@ impl Cluster {
     pub fn bootstrap(&self) -> String {
         let all = self.nodes.iter().filter_map(|n| n.port).map(|port| format!("localhost:{port}"));
         all.collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the URLs of all brokers' schema registries, as a value for `schema.registry.url`, or `None` without
+    /// [`Topology::schema_registry`].
+    pub fn schema_registry_url(&self) -> Option<String> {
+        self.topology.schema_registry_url(&self.nodes)
     }
 
     // ---- starting and stopping

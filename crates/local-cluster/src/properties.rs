@@ -3,6 +3,8 @@
 use crate::node::Node;
 use crate::topology::{Quorum, Topology};
 
+pub(crate) const REGISTRY_SECURITY: &str = "ottla.schema.registry.security.listener.name";
+
 /// Returns the `server.properties` of `node`, which is one of `nodes`.
 pub(crate) fn text(topology: &Topology, nodes: &[Node], node: &Node) -> String {
     let brokers = topology.brokers();
@@ -37,6 +39,10 @@ pub(crate) fn text(topology: &Topology, nodes: &[Node], node: &Node) -> String {
     lines.push(format!("share.coordinator.state.topic.replication.factor={copies}"));
     lines.push(format!("share.coordinator.state.topic.min.isr={in_sync}"));
     lines.push("group.initial.rebalance.delay.ms=0".to_owned());
+    if let Some(port) = node.schema_registry_port {
+        lines.push(format!("ottla.schema.registry.listener=localhost:{port}"));
+        lines.push(format!("{REGISTRY_SECURITY}={}", topology.listener));
+    }
     for (key, value) in &topology.settings {
         lines.retain(|line| line.split('=').next() != Some(key));
         lines.push(format!("{key}={value}"));
@@ -85,6 +91,23 @@ mod tests {
         ] {
             assert!(text.lines().any(|l| l == line), "{line} in {text}");
         }
+    }
+
+    #[test]
+    fn only_brokers_serve_the_schema_registry() {
+        let topology = Topology::split(2, 1).schema_registry();
+        let nodes = topology.nodes("/d".as_ref(), &[9092, 9093, 9094, 8081, 8082]).unwrap();
+        assert!(
+            text(&topology, &nodes, &nodes[1]).contains("ottla.schema.registry.listener=localhost:8082\n")
+        );
+        assert!(!text(&topology, &nodes, &nodes[2]).contains("registry"));
+        assert_eq!(
+            topology.schema_registry_url(&nodes).unwrap(),
+            "http://localhost:8081,http://localhost:8082"
+        );
+        let secured =
+            topology.listener("A").with("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,A:SASL_SSL");
+        assert_eq!(secured.schema_registry_url(&nodes[..1]).unwrap(), "https://localhost:8081");
     }
 
     #[test]

@@ -60,6 +60,7 @@ pub struct Topology {
     pub(crate) quorum: Quorum,
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) listener: String,
+    has_schema_registry: bool,
 }
 
 impl Topology {
@@ -77,7 +78,13 @@ impl Topology {
     }
 
     fn of(roles: Vec<(i32, Role)>) -> Topology {
-        Topology { roles, quorum: Quorum::Static, settings: Vec::new(), listener: "PLAINTEXT".to_owned() }
+        Topology {
+            roles,
+            quorum: Quorum::Static,
+            settings: Vec::new(),
+            listener: "PLAINTEXT".to_owned(),
+            has_schema_registry: false,
+        }
     }
 
     /// Sets the kind of quorum. The default is [`Quorum::Static`].
@@ -95,6 +102,35 @@ impl Topology {
         self
     }
 
+    /// Makes every broker serve the schema registry, with the security of its listener. Each then needs one more port.
+    pub fn schema_registry(mut self) -> Topology {
+        self.has_schema_registry = true;
+        self
+    }
+
+    /// Returns the URLs of the schema registries of `nodes`, separated by commas, or `None` if they serve none.
+    pub fn schema_registry_url(&self, nodes: &[Node]) -> Option<String> {
+        let setting =
+            |key: &str| self.settings.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str());
+        let listener = setting(properties::REGISTRY_SECURITY).unwrap_or(&self.listener);
+        let mut protocols = setting("listener.security.protocol.map")
+            .unwrap_or_default()
+            .split(',')
+            .filter_map(|entry| entry.trim().split_once(':'));
+        let has_tls = protocols.any(|(name, protocol)| {
+            name.eq_ignore_ascii_case(listener) && protocol.to_uppercase().ends_with("SSL")
+        });
+        let scheme = if has_tls { "https" } else { "http" };
+        let ports = nodes.iter().filter_map(|node| node.schema_registry_port);
+        let urls: Vec<String> = ports.map(|port| format!("{scheme}://localhost:{port}")).collect();
+        (!urls.is_empty()).then(|| urls.join(","))
+    }
+
+    /// Returns the number of ports that [`Topology::nodes`] needs.
+    pub fn ports(&self) -> usize {
+        self.brokers() * (1 + usize::from(self.has_schema_registry)) + self.controllers()
+    }
+
     /// Sets a property in every node's configuration, replacing any earlier value of `key`.
     pub fn with(mut self, key: &str, value: impl Into<String>) -> Topology {
         self.settings.retain(|(known, _)| known != key);
@@ -104,17 +140,21 @@ impl Topology {
 
     /// Returns the nodes, with directories below `dir`, without starting them.
     ///
-    /// `ports` holds one client port for each broker in order of id, then one port for each controller.
+    /// `ports` holds one client port for each broker in order of id, then one port for each controller. With
+    /// [`Topology::schema_registry`], one more for each broker follows.
     pub fn nodes(&self, dir: &Path, ports: &[u16]) -> Result<Vec<Node>> {
         ensure!(self.controllers() > 0, "a cluster needs at least one controller");
-        let needed = self.brokers() + self.controllers();
+        let needed = self.ports();
         ensure!(ports.len() == needed, "the cluster needs {needed} ports, but {} were given", ports.len());
         let (mut for_clients, mut for_controllers) =
             (ports[..self.brokers()].iter(), ports[self.brokers()..].iter());
+        let mut for_registries = ports[self.brokers() + self.controllers()..].iter();
         let nodes = self.roles.iter().map(|(id, role)| {
             let port = if role.is_broker() { for_clients.next().copied() } else { None };
             let controller_port = if role.is_controller() { for_controllers.next().copied() } else { None };
-            Node::new(*id, *role, port, controller_port, dir.join(format!("node-{id}")))
+            let mut node = Node::new(*id, *role, port, controller_port, dir.join(format!("node-{id}")));
+            node.schema_registry_port = port.and_then(|_| for_registries.next().copied());
+            node
         });
         Ok(nodes.collect())
     }

@@ -11,11 +11,12 @@ use crate::{Cluster, Error};
 pub struct Builder {
     pub(crate) nodes: u16,
     pub(crate) properties: Vec<(String, String)>,
+    pub(crate) has_schema_registry: bool,
 }
 
 impl Default for Builder {
     fn default() -> Builder {
-        Builder { nodes: 1, properties: Vec::new() }
+        Builder { nodes: 1, properties: Vec::new(), has_schema_registry: false }
             // Test data does not need to survive a power loss.
             .property("ottla.disk.sync", false)
             // A test has few clients and often runs in parallel with others, so one network thread is enough.
@@ -35,6 +36,14 @@ impl Builder {
     #[must_use]
     pub fn property(mut self, key: &str, value: impl ToString) -> Builder {
         self.properties.push((key.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Makes every node serve the schema registry, at [`Cluster::schema_registry_url`].
+    #[cfg(feature = "schema-registry")]
+    #[must_use]
+    pub fn schema_registry(mut self) -> Builder {
+        self.has_schema_registry = true;
         self
     }
 

@@ -42,6 +42,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Cluster {
     slots: Vec<NodeSlot>,
     cluster_id: String,
+    schema_registry_url: Option<String>,
     _ports: HeldPorts,
     // Last: the nodes have ended before their files go.
     dir: Temporary,
@@ -81,10 +82,13 @@ impl Cluster {
             ottla_platform::raise_open_file_limit();
         }
         let mut topology = Topology::combined(builder.nodes);
+        if builder.has_schema_registry {
+            topology = topology.schema_registry();
+        }
         for (key, value) in builder.properties {
             topology = topology.with(&key, value);
         }
-        let ports = HeldPorts::take(topology.brokers() + topology.controllers()).map_err(|e| setup(&e))?;
+        let ports = HeldPorts::take(topology.ports()).map_err(|e| setup(&e))?;
         let dir = Temporary::new("ottla-testing-").map_err(|error| setup(&error))?;
         let places = topology.nodes(dir.path(), ports.numbers()).map_err(|error| setup(&error))?;
         let cluster_id = uuid_text::encode(&uuid_text::random());
@@ -95,7 +99,8 @@ impl Cluster {
             .iter()
             .map(|place| NodeSlot::new(&topology, &places, place))
             .collect::<Result<Vec<_>, _>>()?;
-        let cluster = Cluster { slots, cluster_id, _ports: ports, dir };
+        let schema_registry_url = topology.schema_registry_url(&places);
+        let cluster = Cluster { slots, cluster_id, schema_registry_url, _ports: ports, dir };
         cluster.start_nodes(&cluster.slots.iter().collect::<Vec<_>>())?;
         Ok(cluster)
     }
@@ -104,6 +109,12 @@ impl Cluster {
     pub fn bootstrap_servers(&self) -> String {
         let all = self.slots.iter().map(|slot| format!("localhost:{}", slot.port));
         all.collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the URLs of all nodes' schema registries, separated by commas, as the value of `schema.registry.url`.
+    /// Returns `None` without `Builder::schema_registry`, which needs the feature `schema-registry`.
+    pub fn schema_registry_url(&self) -> Option<String> {
+        self.schema_registry_url.clone()
     }
 
     /// Returns the cluster id.

@@ -48,8 +48,12 @@ pub fn benchmarks() -> Result<()> {
 /// Tests the sets of features that the workspace build does not have.
 pub fn features() -> Result<()> {
     let mut tally = Tally::new("features");
-    tally.check("the binary without tiered storage", || {
+    tally.check("the binary without tiered storage and the schema registry", || {
         clippy(&["--package", "ottla-server", "--no-default-features"])
+    });
+    tally.check("the test cluster with the schema registry alone", || {
+        let arguments = ["-p", "ottla-testing", "--features", "schema-registry", "--test", "it"];
+        unit::selected("registry", &arguments, "schema_registry")
     });
     tally.check("the log without its codecs", || {
         let arguments = ["-p", "ottla-records", "-p", "ottla-log", "--no-default-features", "--lib"];

@@ -60,7 +60,13 @@ pub(super) fn execute(cluster: &mut Cluster, line: &str) -> Result<bool, String>
 /// Returns the current state of the cluster.
 pub(super) fn cluster_state<'a>(cluster: &'a Cluster, bootstrap: &'a str) -> ClusterState<'a> {
     let nodes = cluster.nodes().iter().map(node).collect();
-    ClusterState { bootstrap, cluster_id: cluster.cluster_id(), dir: cluster.dir(), nodes }
+    ClusterState {
+        bootstrap,
+        cluster_id: cluster.cluster_id(),
+        dir: cluster.dir(),
+        nodes,
+        schema_registry_url: cluster.schema_registry_url(),
+    }
 }
 
 fn node(node: &Node) -> NodeState<'_> {

@@ -9,6 +9,7 @@ mod changes;
 mod commands;
 mod ports;
 mod ready;
+mod registry;
 mod secure;
 mod single_node;
 mod supervisor;
@@ -28,6 +29,7 @@ use ottla_tools::storage::{self, DirectoryLocks};
 
 use ports::Ports;
 use ready::{Format, Ready};
+use registry::RegistryPorts;
 
 /// The default number of nodes of a new cluster.
 const NODES: u16 = 3;
@@ -46,6 +48,10 @@ struct Arguments {
     /// First port. Brokers use consecutive ports from here, followed by the controllers. 0 picks free ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
+    /// First port of the schema registry, which every broker serves. 0 picks free ports [default: 8081 or the next free
+    /// ports; 0 with --port 0].
+    #[arg(long, value_name = "PORT")]
+    schema_registry_port: Option<u16>,
     /// Data directory. It is formatted if it is empty or missing.
     #[arg(long, default_value = "./ottla-data")]
     data_dir: PathBuf,
@@ -85,6 +91,7 @@ fn property(text: &str) -> Result<(String, String), String> {
 /// The options that apply to both single-process and multi-process clusters.
 struct DevOptions<'a> {
     ports: Ports,
+    registry: RegistryPorts,
     arguments: &'a Arguments,
     started: Instant,
 }
@@ -97,7 +104,12 @@ impl DevOptions<'_> {
 
     /// Returns the properties that the options set on every node of the cluster in `dir`. Later ones win.
     fn settings(&self, dir: &Path) -> Vec<(String, String)> {
-        [tiered::settings(dir, self.arguments), self.arguments.overrides.clone()].concat()
+        [
+            tiered::settings(dir, self.arguments),
+            registry::settings(self.arguments),
+            self.arguments.overrides.clone(),
+        ]
+        .concat()
     }
 }
 
@@ -210,7 +222,9 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
             data_dir.dir.display()
         ));
     }
-    let options = DevOptions { ports: Ports::of(arguments.port, layout)?, arguments, started };
+    let ports = Ports::of(arguments.port, layout)?;
+    let registry = RegistryPorts::of(arguments, layout.nodes, &ports.numbers)?;
+    let options = DevOptions { ports, registry, arguments, started };
     let is_secured = arguments.secure || is_secured;
     // A test fixture may kill a node, so even a single node then needs its own process.
     let needs_child_process = is_secured || arguments.ephemeral && arguments.ready == Format::Json;
@@ -335,6 +349,7 @@ mod tests {
         let arguments = arguments(&[]);
         let options = || DevOptions {
             ports: Ports::of(19_092, layout).expect("ports"),
+            registry: RegistryPorts::default(),
             arguments: &arguments,
             started: Instant::now(),
         };

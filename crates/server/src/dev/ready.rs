@@ -24,6 +24,9 @@ pub(super) struct ClusterState<'a> {
     pub(super) nodes: Vec<NodeState<'a>>,
     #[serde(serialize_with = "serialize_path")]
     pub(super) dir: &'a Path,
+    /// The URLs of all brokers' schema registries, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_registry_url: Option<String>,
 }
 
 /// The state of a node in the JSON output.
@@ -146,6 +149,7 @@ mod tests {
             cluster_id: "c",
             nodes: vec![node],
             dir: Path::new("/d"),
+            schema_registry_url: None,
         };
         let mut out = Vec::new();
         write(&mut out, &ReadyLine { cluster_state: &cluster_state, pid: 5, version: "0" }).unwrap();

@@ -11,7 +11,7 @@ use ottla_tools::storage::{FormatPlan, Voters, format};
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::ready::{self, ClusterState, Format, NodeState};
-use super::{DataDir, DevOptions, tiered};
+use super::{DataDir, DevOptions, registry, tiered};
 use crate::signals::Signals;
 use crate::{logging, start};
 
@@ -28,6 +28,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     }
     // Only a check: the node takes the lock itself.
     drop(super::lock_data_dir(dir)?);
+    options.registry.check_free()?;
     tiered::create_folder(dir, options.arguments)?;
     let ready = options.ready()?;
     logging::start(Some(&dir.join("server.log")), false).map_err(|e| e.to_string())?;
@@ -38,6 +39,8 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     if let Some(ops) = &running.ops {
         outln!("  console      http://localhost:{}/", ops.address().port());
     }
+    let schema_registry_url = running.node.schema_registry_url();
+    options.registry.print(schema_registry_url.as_deref());
     outln!("  data         {}", data_dir.describe());
     outln!("  cluster id   {}\n", running.node.cluster_id());
     outln!("Try, with any Kafka client:");
@@ -57,7 +60,13 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
         dir,
     };
     let cluster_id = running.node.cluster_id();
-    ready.announce(&ClusterState { bootstrap: &bootstrap, cluster_id, dir, nodes: vec![own] })?;
+    ready.announce(&ClusterState {
+        bootstrap: &bootstrap,
+        cluster_id,
+        dir,
+        nodes: vec![own],
+        schema_registry_url,
+    })?;
     on_lines(options.arguments.ready, options.arguments.until_eof);
     running.wait_and_stop(&mut signals)?;
     outln!("Stopped.");
@@ -106,8 +115,12 @@ fn config(
          group.initial.rebalance.delay.ms=0\n"
     );
     let ops_listener = options.ports.ops_listener().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let registry = options.registry.numbers.iter().flat_map(|port| {
+        [(registry::LISTENER, format!("localhost:{port}")), (registry::SECURITY, "PLAINTEXT".to_owned())]
+    });
+    let registry = registry.map(|(key, value)| (key.to_owned(), value));
     let settings: Vec<(String, String)> =
-        ops_listener.into_iter().chain(options.settings(Path::new(dir))).collect();
+        ops_listener.into_iter().chain(registry).chain(options.settings(Path::new(dir))).collect();
     NodeConfig::load("ottla dev", text.as_bytes(), &settings).map(|l| l.config).map_err(|p| p.to_string())
 }
 

@@ -69,6 +69,7 @@ pub(super) fn serve(
     let ready = options.ready()?;
     let ports = &options.ports.numbers;
     ports.iter().try_for_each(|port| check_port_free(*port))?;
+    options.registry.check_free()?;
     let binary =
         std::env::current_exe().map_err(|e| format!("cannot find the path of this executable: {e}"))?;
     let (sender, events) = channel();
@@ -76,6 +77,7 @@ pub(super) fn serve(
     let to_message = |error: anyhow::Error| format!("{error:#}");
     let secrets = is_secured.then(|| Secrets::of(&data_dir.dir)).transpose()?;
     let topology = options.ports.apply_to(layout.topology());
+    let topology = if options.registry.numbers.is_empty() { topology } else { topology.schema_registry() };
     let topology = secrets.iter().fold(topology, |topology, secrets| secrets.secured(topology));
     // Temporary data does not need to survive a power loss.
     let unsynced = data_dir.temporary.iter().map(|_| ("ottla.disk.sync", "false"));
@@ -84,7 +86,8 @@ pub(super) fn serve(
     let settings = options.settings(&data_dir.dir);
     let topology = settings.iter().fold(topology, |topology, (key, value)| topology.with(key, value));
     let observer = secrets.as_ref().map_or(Observer::Plain, |secrets| Observer::Admin(secrets.admin()));
-    let mut cluster = Cluster::create_at(&binary, &data_dir.dir, topology, ports).map_err(to_message)?;
+    let all_ports = [&ports[..], &options.registry.numbers].concat();
+    let mut cluster = Cluster::create_at(&binary, &data_dir.dir, topology, &all_ports).map_err(to_message)?;
     cluster.start_all().map_err(to_message)?;
     wait_ready(&mut cluster, &events, &observer)?;
     if let (Some(Secrets { is_new: true, .. }), Observer::Admin(admin)) = (&secrets, &observer) {
@@ -179,6 +182,8 @@ fn print_banner(
     if let Some(console) = cluster.nodes().first().and_then(console) {
         outln!("  console      {console}");
     }
+    let registry = cluster.schema_registry_url();
+    options.registry.print(registry.as_deref());
     outln!("  data         {}", data_dir.describe());
     outln!("  cluster id   {}\n", cluster.cluster_id());
     for node in cluster.nodes() {
@@ -186,6 +191,7 @@ fn print_banner(
     }
     outln!("");
     if let Some(secrets) = secrets {
+        registry.inspect(|urls| secrets.print_registry_hint(urls));
         secrets.print_banner(&bootstrap)?;
     } else {
         outln!("Try, with any Kafka client:");
@@ -282,6 +288,7 @@ fn watch(
                         .port
                         .into_iter()
                         .chain(node.controller_port)
+                        .chain(node.schema_registry_port)
                         .find(|p| check_port_free(*p).is_err())
                     {
                         print_event(&format!("cannot start node {id}: port {port} is taken"));

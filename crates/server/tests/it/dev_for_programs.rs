@@ -75,6 +75,12 @@ fn commands_control_nodes_and_eof_stops_the_cluster() -> Result<()> {
             "{node}"
         );
     }
+    #[cfg(feature = "schema-registry")]
+    {
+        let urls = ready["schema_registry_url"].as_str().context("the registry's URLs")?.split(',');
+        let open = urls.filter_map(|url| TcpStream::connect(url.strip_prefix("http://")?).ok());
+        ensure!(open.count() == 3, "{ready}");
+    }
     let dir = Path::new(ready["dir"].as_str().context("a directory")?).to_owned();
     let text = std::fs::read_to_string(dir.join("node-2/server.properties"))?;
     ensure!(text.contains("num.partitions=2\n"), "{text}");

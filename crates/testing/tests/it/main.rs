@@ -3,3 +3,5 @@
 mod admin;
 mod cluster;
 mod consumer_group;
+#[cfg(feature = "schema-registry")]
+mod schema_registry;

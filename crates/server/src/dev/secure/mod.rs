@@ -149,6 +149,12 @@ impl Secrets {
         }
         Ok(())
     }
+
+    /// Prints a request to the schema registry. curl prompts for the password.
+    pub(super) fn print_registry_hint(&self, urls: &str) {
+        outln!("The schema registry takes the users below, and a topic's subjects follow its ACLs:");
+        outln!("  curl --cacert {} -u alice {}/subjects\n", self.path(certificates::AUTHORITY), first(urls));
+    }
 }
 
 fn first(bootstrap: &str) -> &str {
