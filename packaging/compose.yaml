@@ -4,6 +4,7 @@
 #   clients on the host          localhost:9092,localhost:9093,localhost:9094
 #   clients in other containers  kafka-1:9092,kafka-2:9092,kafka-3:9092
 #   console                      http://localhost:8781/
+#   schema registry              http://localhost:8081, or http://kafka-1:8081 in other containers
 
 name: ottla
 
@@ -30,6 +31,7 @@ x-environment: &environment
   KAFKA_MIN_INSYNC_REPLICAS: 2
   # The console shows records. Like the brokers, it is published only on the host's loopback address.
   KAFKA_OTTLA_OPS_ANONYMOUS: all
+  KAFKA_OTTLA_SCHEMA_REGISTRY_LISTENER: 0.0.0.0:8081
 
 services:
   kafka-1:
@@ -42,6 +44,7 @@ services:
     ports:
       - 127.0.0.1:9092:19092
       - 127.0.0.1:8781:8781
+      - 127.0.0.1:8081:8081
     volumes:
       - data-1:/var/lib/kafka/data
 
@@ -55,6 +58,7 @@ services:
     ports:
       - 127.0.0.1:9093:19092
       - 127.0.0.1:8782:8781
+      - 127.0.0.1:8082:8081
     volumes:
       - data-2:/var/lib/kafka/data
 
@@ -68,6 +72,7 @@ services:
     ports:
       - 127.0.0.1:9094:19092
       - 127.0.0.1:8783:8781
+      - 127.0.0.1:8083:8081
     volumes:
       - data-3:/var/lib/kafka/data
 

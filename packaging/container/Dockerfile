@@ -4,6 +4,8 @@
 #   cargo xtask dist
 #   docker build -t ottla -f packaging/container/Dockerfile target/dist
 #   docker run -p 9092:9092 ottla
+#
+# For the schema registry, add: -p 8081:8081 -e KAFKA_OTTLA_SCHEMA_REGISTRY_LISTENER=0.0.0.0:8081
 
 FROM debian:bookworm-slim
 

@@ -138,6 +138,11 @@ console:
     tlsSecretName: ""
     annotations: {}
 
+# The schema registry, on port 8081 of every broker and of the bootstrap Service. It has the security of the client
+# listener: HTTPS with tls.secretName, and Basic authentication and ACLs with scram.secretName.
+schemaRegistry:
+  enabled: false
+
 # Resources for the Prometheus Operator.
 monitoring:
   podMonitor: false

@@ -23,6 +23,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ if .Values.scram.secretName }}SASL_SSL{{ else if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{/* The registry's URL scheme, or nothing if it is disabled. With --reuse-values, an older release lacks the key. */}}
+{{- define "ottla.registryScheme" -}}
+{{ if (.Values.schemaRegistry).enabled }}{{ ternary "https" "http" (not (empty .Values.tls.secretName)) }}{{ end }}
+{{- end }}
+
 {{/*
 The cluster that the values describe, as JSON:
   pools        the pools that have replicas, merged with poolDefaults

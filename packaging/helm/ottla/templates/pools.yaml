@@ -100,6 +100,9 @@ spec:
             {{- if $pool.isBroker }}
             - {name: internal, containerPort: 9091}
             - {name: client, containerPort: 9092}
+            {{- if include "ottla.registryScheme" $ }}
+            - {name: registry, containerPort: 8081}
+            {{- end }}
             {{- if $.Values.external.enabled }}
             - {name: external, containerPort: 9094}
             {{- end }}

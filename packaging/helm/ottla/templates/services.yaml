@@ -31,6 +31,9 @@ spec:
   ports:
     - {name: tcp-client, port: 9092}
     - {name: tcp-internal, port: 9091}
+    {{- with include "ottla.registryScheme" . }}
+    - {name: {{ . }}-registry, appProtocol: {{ . }}, port: 8081}
+    {{- end }}
 {{- $external := .Values.external }}
 {{- if $external.enabled }}
 {{- range prepend (include "ottla.cluster" . | fromJson).nodes (dict "id" "bootstrap" "isBroker" true) }}

@@ -17,6 +17,7 @@
     {{- $owned := "node\\.id|broker\\.id|process\\.roles|(advertised\\.)?listeners|listener\\.security\\.protocol\\.map|inter\\.broker\\.listener\\.name|controller\\.listener\\.names|controller\\.quorum\\.(voters|bootstrap\\.servers|auto\\.join\\.enable)|(metadata\\.)?log\\.dirs?|ottla\\.ops\\.(listener|open|anonymous|hosts)" }}
     {{- if $.Values.tls.secretName }}{{ $owned = print $owned "|ssl\\.(key|trust)store\\..*" }}{{ end }}
     {{- if $.Values.scram.secretName }}{{ $owned = print $owned "|super\\.users|authorizer\\.class\\.name|sasl\\.mechanism\\..*" }}{{ end }}
+    {{- if include "ottla.registryScheme" $ }}{{ $owned = print $owned "|ottla\\.schema\\.registry\\.(listener|security\\.listener\\.name)" }}{{ end }}
     {{- if $.Values.rack.enabled }}{{ $owned = print $owned "|broker\\.rack" }}{{ end }}
     {{- if $.Values.tieredStorage.url }}{{ $owned = print $owned "|ottla\\.tiered\\.url|rsm\\.config\\.storage\\.s3\\.(region|endpoint\\.url)" }}{{ end }}
     {{- if regexMatch (printf "^(%s)$" $owned) $key }}

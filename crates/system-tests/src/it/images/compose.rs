@@ -99,6 +99,8 @@ fn cluster(image: &Image) -> Result<()> {
     on_host("seq 100 | ./ottla produce -b localhost:9094 -t numbers")?;
     let (status, body) = network.outside.get("http://localhost:8781/api/topics/numbers/messages", &[])?;
     ensure!(status == 200, "the console responds with {status}: {body}");
+    let (status, body) = network.outside.get("http://localhost:8082/schemas/types", &[])?;
+    ensure!(status == 200 && body.contains("AVRO"), "the schema registry responds with {status}: {body}");
     // Dropping a container kills it.
     drop(nodes.remove(0));
     let script = "seq 101 200 | ottla produce -b kafka-2:9092 -t numbers";

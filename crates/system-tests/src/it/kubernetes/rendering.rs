@@ -26,6 +26,7 @@ pub fn run(tally: &mut Tally, _: System) {
     tally.check("every object is in the namespace that the nodes' addresses have", namespaces);
     tally.check("every Service has the chosen IP families", ip_families);
     tally.check("only the nodes' targets have the label that OttlaClusterDown selects", target_label);
+    tally.check("only brokers serve the schema registry, with the security of the client listener", registry);
 }
 
 /// Returns the text of each object by its `KIND/NAME`.
@@ -83,6 +84,26 @@ fn target_label() -> Result<()> {
     ensure!(is_labeled("PodMonitor/kafka-node"), "the nodes' targets lack the label");
     ensure!(!is_labeled("PodMonitor/kafka-cluster"), "the target of the cluster-wide metrics has the label");
     ensure!(objects["PrometheusRule/kafka"].contains(r#"up{ottla_target="node"}"#), "no rule selects it");
+    Ok(())
+}
+
+fn registry() -> Result<()> {
+    ensure!(render(EVERYTHING)?.values().all(|text| !text.contains("8081")), "it is enabled by default");
+    let enabled = "schemaRegistry.enabled=true,pools.broker.replicas=1,pools.controller.roles={controller}";
+    for (values, scheme) in [(enabled.to_owned(), "http"), (format!("{EVERYTHING},{enabled}"), "https")] {
+        let objects = render(&values)?;
+        let port = format!("{{name: {scheme}-registry, appProtocol: {scheme}, port: 8081}}");
+        ensure!(objects["Service/kafka"].contains(&port), "the bootstrap Service lacks {port}");
+        let has_port =
+            |pool: &str| objects[&format!("StatefulSet/kafka-{pool}")].contains("containerPort: 8081");
+        ensure!(has_port("broker") && !has_port("controller"), "the wrong pods have the port");
+        let files = &objects["ConfigMap/kafka-chart"];
+        for line in ["registry.listener=0.0.0.0:8081", "registry.security.listener.name=CLIENT"] {
+            ensure!(files.matches(line).count() == 1, "not exactly one pool has {line}");
+        }
+    }
+    let own = format!(r"{enabled},config.ottla\.schema\.registry\.security\.listener\.name=INTERNAL");
+    ensure!(render(&own).is_err(), "config may replace the registry's security");
     Ok(())
 }
 
