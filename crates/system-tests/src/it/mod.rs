@@ -31,6 +31,7 @@ mod ops;
 mod packages;
 mod quotas;
 mod recovery;
+mod registry_security;
 mod released;
 mod revocation;
 mod scripts;
@@ -115,6 +116,7 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("logins", logins::run, logins::NEEDS),
     group("oauth", oauth::run, oauth::NEEDS),
     group("revocation", revocation::run, revocation::NEEDS),
+    group("registry-security", registry_security::run, &[]),
     group("kerberos", kerberos::run, kerberos::NEEDS),
     group("consumer-groups", consumer_groups::run, consumer_groups::NEEDS),
     group("share-groups", share_groups::run, share_groups::NEEDS),
@@ -211,6 +213,7 @@ const SETS: &[(&str, &[&str])] = &[
             "logins",
             "oauth",
             "revocation",
+            "registry-security",
             "kerberos",
             "cases",
             "share-groups",

@@ -20,7 +20,7 @@ pub const NEEDS: &[Need] = &[Need::Kcat, Need::Jdk, Need::Maven];
 const LIMIT: Duration = Duration::from_secs(90);
 
 /// Creates a CA and four certificates with their keys. `no-NAME.crl` revokes NAME and those before it.
-const CERTIFICATES: &str = r#"
+pub(super) const CERTIFICATES: &str = r#"
 set -e
 key="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
 openssl req -x509 $key -keyout ca.key -out ca.pem -days 30 -subj /CN=Authority
