@@ -404,7 +404,7 @@ test.describe('with ACLs', () => {
 });
 
 test.describe('without a registry', () => {
-  test.use({ clusterOptions: {}, locale: 'ko-KR' });
+  test.use({ clusterOptions: { properties: { 'ottla.schema.registry.listener': 'off' } }, locale: 'ko-KR' });
 
   test('the page names the key to set', async ({ page }) => {
     await page.goto('/#/schemas');

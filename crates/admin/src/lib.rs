@@ -9,6 +9,8 @@ pub mod moves;
 pub mod not_found;
 pub mod quota;
 mod reassignments;
+#[cfg(feature = "schema-registry")]
+pub mod registry;
 pub mod scram;
 mod topics;
 

@@ -20,7 +20,7 @@
 //! | `grpc` | the gRPC watch, health and reflection services; the generated code is in `messages/` |
 //! | `cluster_client` | a Kafka client per console user, closed when idle |
 //! | `api/` | the JSON API: the route table, and one module per resource |
-//! | `schemas` | the schema registry's client, and the Avro, Protobuf and JSON Schema codecs |
+//! | `schemas` | cached schemas from the registry, and the decoding of records with them |
 //! | `collector` | forwards client telemetry to an OpenTelemetry collector |
 //! | `page/` | the web console's built assets; their sources are in the repository's `console/` |
 //!
@@ -59,6 +59,6 @@ pub use collector::Collector;
 pub use deprecated::{Door, Figure, Kind, MonitoredNode, Observed, Open, Standing, WayIn};
 pub use observed::{
     ConsoleSettings, HistogramSample, LocalEndpoint, LocalNode, MetricSample, MetricType, NodeStatus,
-    PublicEndpoints, RestartCheck, SaslListener, State,
+    PublicEndpoints, RestartCheck, SaslListener, SchemaRegistryRequest, State,
 };
 pub use port::{Bound, Ops};

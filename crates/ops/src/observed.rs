@@ -52,6 +52,22 @@ impl std::fmt::Debug for ConsoleSettings {
     }
 }
 
+/// A request of a console user to the node's own schema registry.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SchemaRegistryRequest<'a> {
+    /// The authenticated user, or `None` for the anonymous one.
+    pub user: Option<&'a str>,
+    /// The user's address.
+    pub address: std::net::IpAddr,
+    /// The HTTP method.
+    pub method: &'a str,
+    /// The percent-encoded path, with its query.
+    pub target: &'a str,
+    /// The JSON body.
+    pub body: Option<String>,
+}
+
 /// The node that an operations port belongs to. All methods are called on the port's single thread and must not
 /// block.
 pub trait LocalNode: Send + Sync + 'static {
@@ -96,6 +112,21 @@ pub trait LocalNode: Send + Sync + 'static {
     /// Returns the console's configuration. It is read once, when the port starts.
     fn console(&self) -> ConsoleSettings {
         ConsoleSettings::default()
+    }
+
+    /// Returns the URL of the node's own schema registry, if it serves one. The console uses that registry unless
+    /// [`ConsoleSettings::schema_registry_url`] names another.
+    fn schema_registry_url(&self) -> Option<String> {
+        None
+    }
+
+    /// Passes a request to the node's own schema registry, which must authorize it for the request's user. Returns the HTTP
+    /// status and the body of the response.
+    fn call_schema_registry(
+        &self,
+        _request: SchemaRegistryRequest<'_>,
+    ) -> Pin<Box<dyn Future<Output = (u16, String)> + Send>> {
+        Box::pin(std::future::ready((503, String::new())))
     }
 
     /// Returns the information that is available without a login.

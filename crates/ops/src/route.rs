@@ -66,7 +66,7 @@ impl Shared {
         let settings = node.console();
         Arc::new(Shared {
             names,
-            schemas: schemas::Registry::new(&settings),
+            schemas: schemas::Registry::new(&settings, node.clone()),
             settings,
             change_permits: Arc::new(Semaphore::new(CHANGES)),
             query_permits: Arc::new(Semaphore::new(QUERIES)),

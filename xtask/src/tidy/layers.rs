@@ -111,7 +111,14 @@ const RULES: &[CrateRule] = &[
     rule(
         "ottla-admin",
         3,
-        Some(&["ottla-client", "ottla-config", "ottla-metadata", "ottla-protocol", "ottla-security"]),
+        Some(&[
+            "ottla-client",
+            "ottla-config",
+            "ottla-metadata",
+            "ottla-protocol",
+            "ottla-schemas",
+            "ottla-security",
+        ]),
     ),
     rule("ottla-broker", 4, None),
     rule(
@@ -137,6 +144,7 @@ const RULES: &[CrateRule] = &[
             "ottla-metadata",
             "ottla-protocol",
             "ottla-records",
+            "ottla-schemas",
             "ottla-security",
             "ottla-status",
         ]),

@@ -9,6 +9,7 @@ use super::{ApiError, Command};
 use crate::auth::ConsoleUser;
 use crate::query::Target;
 use crate::route::Shared;
+use crate::schemas::UserRegistry;
 
 /// An authenticated API request.
 #[derive(Clone)]
@@ -45,6 +46,11 @@ impl Call {
     /// Returns the caller's Kafka client, or fails on a controller-only node.
     pub(crate) async fn brokers(&self) -> Result<Cluster, ApiError> {
         self.caller.client_handle.brokers().await
+    }
+
+    /// Returns the schema registry as the caller reaches it, or fails if there is none.
+    pub(crate) fn registry(&self) -> Result<UserRegistry, ApiError> {
+        self.shared.schemas.for_user(self.caller.user.as_deref(), self.peer)
     }
 
     /// Starts a command line that connects to this cluster as the caller. `program` may include subcommands, as in

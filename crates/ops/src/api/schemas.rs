@@ -7,13 +7,14 @@ mod decoding;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin::registry::{RegistryClient, RegistryError};
 use ottla_client::TaskSet;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ApiError, Call, Route};
-use crate::schemas::{RegistryClient, RegistryError, SchemaFormat, SchemaReference, subject_path};
+use crate::schemas::{SchemaFormat, SchemaReference};
 pub(super) use access::check_readable;
 use access::{Access, SubjectRole, is_record_name, topic_of};
 pub(super) use decoding::UserSchemas;
@@ -95,13 +96,13 @@ struct SubjectVersion {
 }
 
 async fn list(call: Call, params: SubjectListParams) -> Result<SubjectList, ApiError> {
-    if !call.shared.schemas.is_configured() {
+    if !call.shared.schemas.exists() {
         return Ok(SubjectList::default());
     }
-    let client = call.shared.schemas.client()?;
+    let client = call.registry()?.client;
     let mut access = Access::load(&call, params.topic.as_deref().as_ref().map(std::slice::from_ref)).await?;
     let mut found: Vec<SubjectVersion> = match params.id {
-        Some(id) => optional(client.get(&format!("/schemas/ids/{id}/versions")).await)?.unwrap_or_default(),
+        Some(id) => client.find(&format!("/schemas/ids/{id}/versions")).await?.unwrap_or_default(),
         None => {
             let names: Vec<String> = client.get("/subjects").await?;
             names.into_iter().map(|subject| SubjectVersion { subject, version: None }).collect()
@@ -142,7 +143,7 @@ async fn describe(client: &Arc<RegistryClient>, rows: &mut [SubjectRow]) {
         tasks.spawn(async move {
             let _permit = permits.acquire().await;
             let found = client.version(&subject, version).await;
-            (index, found.map(|found| (found.source.format, found.version, found.id)))
+            (index, found.map(|found| (found.source.format.into(), found.version, found.id)))
         });
     }
     let deadline = Instant::now() + ROWS_TIMEOUT;
@@ -188,16 +189,17 @@ struct SubjectDetails {
 
 async fn one(call: Call, params: SubjectVersionParams) -> Result<SubjectDetails, ApiError> {
     let SubjectVersionParams { subject, version } = params;
-    let client = call.shared.schemas.client()?;
+    let registry = call.registry()?;
+    let client = &registry.client;
     let access = Access::to_subjects(&call, [&*subject]).await?;
     access.check_read(&subject)?;
     let (versions, found, compatibility) = tokio::join!(
-        versions(&client, &subject),
+        versions(client, &subject),
         client.version(&subject, version),
-        compatibility(&client, &subject)
+        compatibility(client, &subject)
     );
     let (versions, found) = (versions?, found?);
-    let problem = call.shared.schemas.problem(found.source.clone()).await;
+    let problem = registry.problem(found.source.clone(), &subject).await;
     let (topic, role) = access.existing_topic(&subject).unzip();
     Ok(SubjectDetails {
         may_change: access.may_change(&subject),
@@ -207,9 +209,9 @@ async fn one(call: Call, params: SubjectVersionParams) -> Result<SubjectDetails,
         versions,
         version: found.version,
         id: found.id,
-        format: found.source.format,
+        format: found.source.format.into(),
         schema: found.source.schema,
-        references: found.source.references,
+        references: found.source.references.into_iter().map(Into::into).collect(),
         compatibility: compatibility.ok().flatten(),
         problem: problem.unwrap_or_else(|error| Some(error.to_string())),
     })
@@ -217,32 +219,13 @@ async fn one(call: Call, params: SubjectVersionParams) -> Result<SubjectDetails,
 
 /// Returns the versions of a subject in ascending order, or fails if it does not exist.
 async fn versions(client: &RegistryClient, subject: &str) -> Result<Vec<i32>, ApiError> {
-    let found = optional(client.get(&format!("{}/versions", subject_path("subjects", subject)?)).await)?;
-    let mut versions: Vec<i32> = found.unwrap_or_default();
+    let versions = client.versions(subject, false).await?;
     if versions.is_empty() {
         return Err(ApiError::not_found(format!("the schema registry has no subject {subject}")));
     }
-    versions.sort_unstable();
     Ok(versions)
 }
 
 async fn compatibility(client: &RegistryClient, subject: &str) -> Result<Option<String>, RegistryError> {
-    #[derive(Deserialize)]
-    struct Config {
-        #[serde(rename = "compatibilityLevel")]
-        level: Option<String>,
-    }
-    let own: Option<Config> = optional(client.get(&subject_path("config", subject)?).await)?;
-    match own.and_then(|own| own.level) {
-        Some(level) => Ok(Some(level)),
-        None => Ok(client.get::<Config>("/config").await?.level),
-    }
-}
-
-/// Turns "not found" into `None`.
-fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        other => other.map(Some),
-    }
+    Ok(client.config(subject).await?.level)
 }

@@ -82,7 +82,7 @@ async fn session(call: Call, _: Empty) -> Result<Session, ApiError> {
         can_change: call.change_denied.is_none(),
         reason: call.change_denied,
         is_read_only: call.shared.settings.read_only,
-        has_schema_registry: call.shared.settings.schema_registry_url.is_some(),
+        has_schema_registry: call.shared.schemas.exists(),
     })
 }
 

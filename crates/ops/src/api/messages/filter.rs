@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use memchr::memmem::Finder;
+use ottla_admin::registry::Part;
 use ottla_records::Record;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -102,13 +103,13 @@ impl Filter {
     /// `undecoded` is incremented.
     pub(super) fn matches(&self, record: &Record<'_>, decoders: &Decoders, undecoded: &mut u64) -> bool {
         let mut has_failed = false;
-        let mut in_field = |bytes: Option<&[u8]>| {
+        let mut in_field = |part: Part, bytes: Option<&[u8]>| {
             let Some(bytes) = bytes else { return false };
             let is_json = self.scope == SearchScope::Field;
             if if is_json { self.in_json(bytes) } else { self.in_bytes(bytes) } {
                 return true;
             }
-            match decoders.decode(bytes) {
+            match decoders.decode(record, part) {
                 Some(Ok(decoded)) if is_json => self.in_json(decoded.json.as_bytes()),
                 // A key that is an Avro string is found without its quotes.
                 Some(Ok(decoded)) => {
@@ -124,15 +125,15 @@ impl Filter {
         };
         let mut headers = record.headers.iter();
         let is_match = match self.scope {
-            SearchScope::Key => in_field(record.key),
-            SearchScope::Value | SearchScope::Field => in_field(record.value),
+            SearchScope::Key => in_field(Part::Key, record.key),
+            SearchScope::Value | SearchScope::Field => in_field(Part::Value, record.value),
             SearchScope::Header => headers.any(|header| {
                 (self.header.is_empty() || header.key == self.header.as_bytes())
                     && (self.text.is_empty() || header.value.is_some_and(|value| self.in_bytes(value)))
             }),
             SearchScope::Any => {
-                in_field(record.key)
-                    || in_field(record.value)
+                in_field(Part::Key, record.key)
+                    || in_field(Part::Value, record.value)
                     || headers.any(|header| {
                         self.in_bytes(header.key) || header.value.is_some_and(|value| self.in_bytes(value))
                     })

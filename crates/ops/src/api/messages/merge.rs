@@ -5,14 +5,14 @@
 //! at those positions neither skips nor repeats a record. Partitions are interleaved by timestamp, but each keeps
 //! its offset order: a record is ranked by the most extreme timestamp that its partition has had so far.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use ottla_records::{Decompressor, RecordIter};
 
 use super::batches::{BatchBody, Chunk, FetchedBatch, MAX_DECOMPRESSED_BYTES};
 use super::filter::Filter;
 use super::record::{RecordRow, TransactionOutcome};
-use crate::schemas::{Decoders, schema_id};
+use crate::schemas::{Decoders, NamedSchemas};
 
 /// The limit on the bytes that one Fetch requests.
 const ROUND_BYTES: i32 = 4 << 20;
@@ -23,8 +23,6 @@ const MAX_READ_BYTES: i32 = 1 << 20;
 const ROUND_OPENED_BYTES: usize = 8 << 20;
 /// The number of offsets that a backward search reads first.
 const SEARCH_WINDOW: i64 = 1_000;
-/// The number of schemas that one read of a partition may request. Binary data can look like many schema IDs.
-const MAX_SCHEMA_IDS: usize = 256;
 
 /// The log start offset, last stable offset and high watermark of a partition, in ascending order.
 #[derive(Debug, Clone, Copy)]
@@ -117,19 +115,11 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// Returns the IDs of the schemas that the keys and values refer to.
-    pub(super) fn schema_ids(&self) -> BTreeSet<i32> {
-        let mut ids = BTreeSet::new();
+    /// Adds the schemas that the keys and values name.
+    pub(super) fn name_schemas(&self, named: &mut NamedSchemas) {
         for (header, body) in self.batches.iter().filter_map(|(_, body)| body.as_ref().ok()) {
-            for record in RecordIter::new(header, body).flatten() {
-                if ids.len() >= MAX_SCHEMA_IDS {
-                    return ids;
-                }
-                ids.extend(record.key.and_then(schema_id));
-                ids.extend(record.value.and_then(schema_id));
-            }
+            RecordIter::new(header, body).flatten().for_each(|record| named.add(&record));
         }
-        ids
     }
 }
 

@@ -284,7 +284,7 @@ async fn encode(call: &Call, part: &str, input: Option<RecordInput>) -> Result<O
     let bytes = match (format, subject) {
         (InputFormat::Schema, Some(subject)) => {
             crate::api::schemas::check_readable(call, &subject).await?;
-            call.shared.schemas.encode(&subject, version, &data).await
+            call.registry()?.encode(&subject, version, &data).await
         }
         _ => to_bytes(format, &data).map_err(ApiError::bad_request),
     };

@@ -1,21 +1,20 @@
 //! Reads one page from the cluster, within a time limit. Decompression and matching run off the port's thread.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ottla_base::sort::CollectBTree;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::Origin;
 use super::batches::Chunk;
 use super::log::{ByPartition, TopicLog};
-use super::merge::{Extent, Lane, Merge, Opened, Plan, Selection};
+use super::merge::{Extent, Lane, Merge, Plan, Selection};
 use super::record::RecordRow;
 use crate::api::schemas::UserSchemas;
 use crate::api::{ApiError, Call};
-use crate::schemas::Decoders;
+use crate::schemas::{Decoders, NamedSchemas};
 
 /// The time after which a read gives up even if it has made no progress.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
@@ -185,13 +184,14 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
         loading.update(partitions, &mut chunks, Instant::now());
         let is_idle = chunks.is_empty();
         // It moves with the work, which goes on even if the client disconnects.
-        let (mut opening, opened, schema_ids, permit) = off_thread(move || {
+        let (mut opening, opened, named, permit) = off_thread(move || {
             let opened = merge.open(&plan, chunks);
-            let schema_ids: BTreeSet<i32> = opened.iter().flat_map(Opened::schema_ids).collect_btree();
-            (merge, opened, schema_ids, permit)
+            let mut named = NamedSchemas::default();
+            opened.iter().for_each(|opened| opened.name_schemas(&mut named));
+            (merge, opened, named, permit)
         })
         .await?;
-        let decoders = if decodes { schemas.decoders(schema_ids).await? } else { Decoders::default() };
+        let decoders = if decodes { schemas.decoders(named).await? } else { Decoders::default() };
         merge = off_thread(move || {
             opening.absorb(opened, &decoders);
             drop(permit);

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_admin::registry::Part;
 use ottla_records::{BatchHeader, Compression, Record, TimestampType};
 use serde::{Serialize, Serializer};
 
@@ -110,9 +111,15 @@ impl RecordField {
         }
     }
 
-    fn decoding(bytes: &[u8], max_bytes: usize, decoders: &Decoders) -> RecordField {
+    fn decoding(
+        record: &Record<'_>,
+        part: Part,
+        bytes: &[u8],
+        max_bytes: usize,
+        decoders: &Decoders,
+    ) -> RecordField {
         let mut field = RecordField::of(bytes, max_bytes);
-        match (bytes.len() <= MAX_DECOMPRESSED_BYTES).then(|| decoders.decode(bytes)).flatten() {
+        match (bytes.len() <= MAX_DECOMPRESSED_BYTES).then(|| decoders.decode(record, part)).flatten() {
             Some(Ok(decoded)) => {
                 let end =
                     (0..=max_bytes.min(decoded.json.len())).rfind(|end| decoded.json.is_char_boundary(*end));
@@ -163,8 +170,10 @@ impl RecordRow {
             exact_timestamp: (record.timestamp.unsigned_abs() >= 1 << 53)
                 .then(|| record.timestamp.to_string()),
             size: record.size_in_bytes,
-            key: record.key.map(|key| RecordField::decoding(key, max_bytes, decoders)),
-            value: record.value.map(|value| RecordField::decoding(value, max_bytes, decoders)),
+            key: record.key.map(|key| RecordField::decoding(record, Part::Key, key, max_bytes, decoders)),
+            value: record
+                .value
+                .map(|value| RecordField::decoding(record, Part::Value, value, max_bytes, decoders)),
             headers,
             header_count: record.headers.len(),
             ..RecordRow::of_batch(partition, batch)

@@ -1,6 +1,7 @@
 //! Decides from a user's Kafka ACLs which subjects the user may see and change.
 //!
-//! The registry sees only the node's credentials, so it cannot decide. Read or Write on a topic name shows:
+//! A configured registry sees only the node's credentials, so it cannot decide. The node's own registry applies its rules in
+//! addition to these. Read or Write on a topic name shows:
 //!
 //! * `TOPIC-key` and `TOPIC-value` (`TopicNameStrategy`), which AlterConfigs as well allows to change;
 //! * `TOPIC-RECORD` (`TopicRecordNameStrategy`). Record names have no hyphen, so the last one ends the topic;

@@ -1,14 +1,16 @@
 //! Changes to the schema registry. Their equivalent command is `curl`.
 
 use hyper::StatusCode;
+use ottla_admin::registry::{RegistryClient, SchemaSource, subject_path};
+use ottla_schemas::{Compatibility, Format};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::access::Access;
-use super::{compatibility, optional, versions};
+use super::{compatibility, versions};
 use crate::api::{ApiError, Call, Change, Command};
-use crate::schemas::{RegistryClient, SchemaFormat, SchemaReference, SchemaSource, subject_path};
+use crate::schemas::{SchemaFormat, SchemaReference, UserRegistry};
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -24,15 +26,15 @@ struct Request {
 }
 
 impl Request {
-    fn command(&self, client: &RegistryClient) -> Command {
+    fn command(&self, registry: &UserRegistry) -> Command {
         let mut command = Command::new("curl").flag("--fail-with-body").option("--request", self.method);
-        if client.has_credentials() {
+        if registry.needs_credentials() {
             command = command.flag(r#"--user "${SCHEMA_REGISTRY_USER_INFO:?}""#);
         }
         if let Some(body) = &self.body {
             command = command.option("--header", "Content-Type: application/json").option("--data-raw", body);
         }
-        command.argument(format!("{}{}", client.url(), self.target))
+        command.argument(format!("{}{}", registry.client.url(), self.target))
     }
 
     /// Sends the request, unless this is a dry run.
@@ -85,7 +87,8 @@ pub(super) async fn register(
     struct Registered {
         id: i32,
     }
-    let client = call.shared.schemas.client()?;
+    let registry = call.registry()?;
+    let client = &registry.client;
     let path = subject_path("subjects", &subject)?;
     // A reference would reveal a schema that the user may not see.
     let referenced: Vec<&str> = references.iter().map(|reference| &*reference.subject).collect();
@@ -94,46 +97,49 @@ pub(super) async fn register(
     referenced.into_iter().try_for_each(|subject| access.check_read(subject))?;
 
     let has_references = !references.is_empty();
-    let source = SchemaSource { format, schema, references };
+    let format = Format::from(format);
+    let source = SchemaSource::new(format, schema, references.into_iter().map(Into::into).collect());
     let body = json!(source).to_string();
-    if let Some(problem) = call.shared.schemas.problem(source).await? {
+    if let Some(problem) = registry.problem(source, &subject).await? {
         return Err(ApiError::bad_request(format!("the {format} schema is invalid: {problem}")));
     }
-    let previous_version = optional(client.version(&subject, None).await)?.map(|latest| latest.version);
+    let previous_version = client.versions(&subject, false).await?.last().copied();
     let mut is_unchecked = false;
     // In the real run the registry checks for itself, and also accepts a schema that the subject already has.
-    if let Some(version) = previous_version.filter(|_| call.dry_run) {
-        match check_compatible(&client, &path, version, body.clone()).await {
+    if previous_version.is_some() && call.dry_run {
+        match check_compatible(client, &subject, &body).await {
             // Apicurio ignores references in this request, and so rejects a schema that compiled above.
             Err(error) if has_references && error.status == StatusCode::BAD_REQUEST => is_unchecked = true,
             result => result?,
         }
     }
     let request = Request { method: "POST", target: format!("{path}/versions"), body: Some(body) };
-    let id = request.send::<Registered>(&call, &client).await?.map(|registered| registered.id);
-    Ok(call.change(request.command(&client), SchemaRegistration { previous_version, is_unchecked, id }))
+    let id = request.send::<Registered>(&call, client).await?.map(|registered| registered.id);
+    Ok(call.change(request.command(&registry), SchemaRegistration { previous_version, is_unchecked, id }))
 }
 
-async fn check_compatible(
-    client: &RegistryClient,
-    path: &str,
-    version: i32,
-    body: String,
-) -> Result<(), ApiError> {
+/// Checks a schema against the latest version, or against every version if the subject's level is transitive. Each takes a
+/// request, because not every registry can check all at once.
+async fn check_compatible(client: &RegistryClient, subject: &str, body: &str) -> Result<(), ApiError> {
     #[derive(Deserialize)]
     struct Check {
         is_compatible: bool,
         messages: Option<Vec<String>>,
     }
-    let target = format!("/compatibility{path}/versions/{version}?verbose=true");
-    let check: Check = client.send("POST", &target, Some(body)).await?;
-    if check.is_compatible {
-        return Ok(());
+    let level: Compatibility =
+        compatibility(client, subject).await?.and_then(|it| it.parse().ok()).unwrap_or_default();
+    let path = subject_path("subjects", subject)?;
+    for version in client.compared_versions(subject, level).await? {
+        let target = format!("/compatibility{path}/versions/{version}?verbose=true");
+        let check: Check = client.send("POST", &target, Some(body.to_owned())).await?;
+        if !check.is_compatible {
+            let reasons = client.quote(check.messages.unwrap_or_default().join("; "));
+            let advice = "Change the schema or the subject's compatibility level";
+            let why = format!("the schema is not compatible with version {version}. {advice}. {reasons}");
+            return Err(ApiError::new(StatusCode::CONFLICT, why.trim_end()));
+        }
     }
-    let reasons = client.quote(check.messages.unwrap_or_default().join("; "));
-    let advice = "Change the schema or the subject's compatibility level";
-    let why = format!("the schema is not compatible with version {version}. {advice}. {reasons}");
-    Err(ApiError::new(StatusCode::CONFLICT, why.trim_end()))
+    Ok(())
 }
 
 /// The rule by which the registry accepts a new version.
@@ -169,14 +175,15 @@ pub(super) async fn set_compatibility(
     SubjectParams { subject }: SubjectParams,
     NewCompatibility { level }: NewCompatibility,
 ) -> Result<Change<CompatibilityChange>, ApiError> {
-    let client = call.shared.schemas.client()?;
+    let registry = call.registry()?;
+    let client = &registry.client;
     Access::to_subjects(&call, [&*subject]).await?.check_change(&subject)?;
-    versions(&client, &subject).await?;
-    let previous = compatibility(&client, &subject).await?;
+    versions(client, &subject).await?;
+    let previous = compatibility(client, &subject).await?;
     let body = Some(json!({ "compatibility": level }).to_string());
     let request = Request { method: "PUT", target: subject_path("config", &subject)?, body };
-    request.send::<IgnoredAny>(&call, &client).await?;
-    Ok(call.change(request.command(&client), CompatibilityChange { previous }))
+    request.send::<IgnoredAny>(&call, client).await?;
+    Ok(call.change(request.command(&registry), CompatibilityChange { previous }))
 }
 
 #[derive(Deserialize)]
@@ -198,9 +205,10 @@ pub(super) async fn delete(
     SubjectParams { subject }: SubjectParams,
     SchemaDeletion { version }: SchemaDeletion,
 ) -> Result<Change<DeletedSchemaVersions>, ApiError> {
-    let client = call.shared.schemas.client()?;
+    let registry = call.registry()?;
+    let client = &registry.client;
     Access::to_subjects(&call, [&*subject]).await?.check_change(&subject)?;
-    let mut versions = versions(&client, &subject).await?;
+    let mut versions = versions(client, &subject).await?;
     let mut target = subject_path("subjects", &subject)?;
     if let Some(version) = version {
         if !versions.contains(&version) {
@@ -210,6 +218,29 @@ pub(super) async fn delete(
         target += &format!("/versions/{version}");
     }
     let request = Request { method: "DELETE", target, body: None };
-    request.send::<IgnoredAny>(&call, &client).await?;
-    Ok(call.change(request.command(&client), DeletedSchemaVersions { versions }))
+    request.send::<IgnoredAny>(&call, client).await?;
+    Ok(call.change(request.command(&registry), DeletedSchemaVersions { versions }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schemas::tests::built_in;
+
+    #[tokio::test]
+    async fn the_preview_checks_every_version_at_a_transitive_level() {
+        let (registry, _) = built_in(|_, target| match target {
+            "/config/all?defaultToGlobal=true" => Some(json!({"compatibilityLevel": "BACKWARD_TRANSITIVE"})),
+            "/config" => Some(json!({"compatibilityLevel": "BACKWARD"})),
+            "/subjects/all/versions" | "/subjects/last/versions" => Some(json!([1, 2])),
+            _ if target.starts_with("/compatibility/") => {
+                Some(json!({"is_compatible": target.contains("/2?")}))
+            }
+            _ => None,
+        });
+        let client = registry.for_user(None, [127, 0, 0, 1].into()).unwrap().client;
+        assert_eq!(check_compatible(&client, "last", "{}").await, Ok(()));
+        let error = check_compatible(&client, "all", "{}").await.unwrap_err();
+        assert!(error.status == 409 && error.why.contains("not compatible with version 1"), "{error:?}");
+    }
 }

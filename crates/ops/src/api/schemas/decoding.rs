@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::access::Access;
 use crate::api::{ApiError, Call};
-use crate::schemas::Decoders;
+use crate::schemas::{Decoders, NamedSchemas};
 
 /// Provides the decoders for one request that reads a topic.
 pub(in crate::api) struct UserSchemas<'a> {
@@ -22,17 +22,22 @@ impl<'a> UserSchemas<'a> {
         UserSchemas { call, topic, access: None }
     }
 
-    pub(in crate::api) async fn decoders(&mut self, ids: BTreeSet<i32>) -> Result<Decoders, ApiError> {
-        let registry = &self.call.shared.schemas;
-        if ids.is_empty() || !registry.is_configured() {
+    pub(in crate::api) async fn decoders(&mut self, named: NamedSchemas) -> Result<Decoders, ApiError> {
+        if named.is_empty() || !self.call.shared.schemas.exists() {
             return Ok(Decoders::default());
         }
+        let registry = match self.call.registry() {
+            Ok(registry) => registry,
+            Err(error) => return Ok(Decoders::failing(error.why)),
+        };
+        let decoders = registry.resolve(self.topic, named).await;
+        let ids = decoders.ids.clone();
         let access = match &mut self.access {
             Some(access) => access,
             none => none.insert(Access::load(self.call, Some(&[self.topic])).await?),
         };
         if access.is_administrator() {
-            return Ok(registry.decoders(ids).await);
+            return Ok(decoders.with(registry.schemas(ids).await));
         }
         let subjects = registry.subjects(ids).await;
         // Most schemas have a subject of this topic, which needs no further request.
@@ -40,10 +45,10 @@ impl<'a> UserSchemas<'a> {
         let undecided: Vec<&str> =
             undecided.flat_map(|subjects| subjects.iter().map(String::as_str)).collect();
         access.extend(self.call, undecided).await?;
-        let (mut visible, mut withheld) = (Vec::new(), Vec::new());
+        let (mut visible, mut withheld) = (BTreeSet::new(), Vec::new());
         for (id, subjects) in subjects {
             match subjects {
-                Ok(subjects) if sees_any(access, &subjects) => visible.push(id),
+                Ok(subjects) if sees_any(access, &subjects) => _ = visible.insert(id),
                 // It names no subject, and is the same for an ID that does not exist.
                 Ok(_) => withheld.push((id, format!(
                     "schema {id} is not registered under a subject that you may see: that needs Read or Write on the subject's topic or record name"
@@ -51,7 +56,9 @@ impl<'a> UserSchemas<'a> {
                 Err(why) => withheld.push((id, why)),
             }
         }
-        Ok(registry.decoders(visible).await.withholding(withheld))
+        let mut schemas = registry.schemas(visible).await;
+        schemas.extend(withheld.into_iter().map(|(id, why)| (id, Err(why))));
+        Ok(decoders.with(schemas))
     }
 }
 
