@@ -37,6 +37,7 @@ usage: ottla COMMAND [ARGUMENTS]
   debug bundle [-b ...] [--config FILE]             collect a support archive, without secrets
   topic list | describe | create | delete | grow | set | set-rf
   group list | describe | members | reset | delete
+  schema list | get | register | check | diff | delete
   rebalance --plan | --execute                      balance replicas and leaders across the brokers
   node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
   tier status | verify                              show local and remote data; check the objects of tiered storage

@@ -5,7 +5,11 @@ use serde::Serialize;
 /// Serializes a value as one line of JSON, without a trailing newline.
 pub(crate) fn json(value: &impl Serialize) -> String {
     let text = serde_json::to_string(value).expect("output types have only string keys and always serialize");
-    // JSON allows DEL and the C1 controls unescaped, but a terminal may obey them.
+    escape_controls(&text)
+}
+
+/// Escapes DEL and the C1 controls in compact JSON. JSON allows them unescaped, but a terminal may obey them.
+pub(crate) fn escape_controls(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c.is_control() {

@@ -53,8 +53,18 @@ const fn key(name: &'static str, roles: u8, kind: Kind, default: &'static str) -
 }
 
 /// Prefixes of security and plugin keys, which are accepted without validation.
-pub(super) const PREFIXES: &[&str] =
-    &["ssl.", "ottla.ssl.", "sasl.", "security.", "metrics.context.", "config.providers"];
+pub(super) const PREFIXES: &[&str] = &[
+    "ssl.",
+    "ottla.ssl.",
+    "sasl.",
+    "security.",
+    "metrics.context.",
+    "config.providers",
+    // Confluent's serializers and `ottla schema` read these from the same file.
+    "schema.registry.",
+    "basic.auth.",
+    "bearer.auth.",
+];
 
 /// Looks up a key's definition.
 pub(super) fn find(name: &str) -> Option<&'static Key> {

@@ -83,6 +83,8 @@ impl fmt::Debug for Properties {
         let is_secret = |key: &str| {
             key.starts_with("s")
                 && ["jaas", "password", "secret", ".key"].iter().any(|part| key.contains(part))
+                || key.ends_with("auth.user.info")
+                || key.ends_with("auth.token")
         };
         f.debug_map()
             .entries(self.iter().map(|(key, value)| (key, if is_secret(key) { "[hidden]" } else { value })))

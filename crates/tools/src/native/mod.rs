@@ -14,6 +14,7 @@ mod node;
 mod notices;
 mod outcomes;
 mod rebalance;
+mod schema;
 mod status;
 pub mod tier;
 mod topic;
@@ -22,6 +23,7 @@ pub(crate) use handbook::OWN;
 pub use ottla_admin::moves;
 
 use std::ffi::OsString;
+use std::io::{self, IsTerminal as _};
 use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::OnceLock;
@@ -45,6 +47,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "node" => |args| run("node", args, node::run),
         "produce" => |args| run("produce", args, cat::produce),
         "rebalance" => |args| run("rebalance", args, rebalance::run),
+        "schema" => |args| run("schema", args, schema::run),
         "status" => |args| run("status", args, status::status),
         "tier" => |args| run("tier", args, tier::run),
         "topic" => |args| run("topic", args, topic::run),
@@ -180,6 +183,19 @@ fn unreachable(bootstrap: &str, error: &ClusterError) -> String {
         ),
     };
     format!("{error}\n    next: {next}")
+}
+
+/// Asks on the terminal whether to make the change that was just printed. Fails unless the answer is yes.
+fn confirm() -> Result<(), String> {
+    let mut answer = String::new();
+    if io::stdin().is_terminal() {
+        eprint!("proceed? [y/N] ");
+        io::stdin().read_line(&mut answer).map_err(|error| error.to_string())?;
+    }
+    match answer.trim() {
+        "y" | "Y" | "yes" => Ok(()),
+        _ => Err("not confirmed, so nothing was changed\n    next: add --yes".to_owned()),
+    }
 }
 
 /// Runs an async command on a single-threaded runtime.

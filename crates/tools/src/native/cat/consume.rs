@@ -10,6 +10,8 @@ use ottla_cli::stdio;
 use ottla_client::{ConsumedOffsets, Consumer, ConsumerRecord, Polled, Role, Start, TopicPartition};
 
 use super::super::block_on;
+use super::super::schema::RegistryOption;
+use super::decode::{Decoded, Decoder};
 use super::format::{Format, delimiter};
 use super::json::{JsonRecord, Uncommitted};
 use super::position::Position;
@@ -64,12 +66,19 @@ pub(in super::super) struct Arguments {
     /// Set a consumer configuration property.
     #[arg(short = 'X', value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// Print keys and values that have a schema in the registry as JSON. With -J, they are added as "key_json" and
+    /// "payload_json".
+    #[arg(long)]
+    decode: bool,
+    #[command(flatten)]
+    registry: RegistryOption,
 }
 
 const EXAMPLES: &str = "\
 Examples:
   ottla consume -t orders -e                              read all records, then exit
   ottla consume -t orders -o -10 -e                       the last ten records of each partition
+  ottla consume -t orders --decode                        Avro, Protobuf and JSON Schema records as JSON
   ottla consume -t orders -f '%t[%p]@%o %k: %s\\n'
   ottla consume -t orders -o s@1767225600000 -J -e        from a timestamp, as JSON";
 
@@ -116,16 +125,30 @@ impl RecordFormatter {
         out: &mut impl Write,
         record: &ConsumerRecord<'_>,
         mark: Option<Uncommitted>,
+        decoded: &Decoded,
     ) -> io::Result<()> {
+        let mut shown = *record;
+        shown.record.key = decoded.key.as_deref().map(str::as_bytes).or(record.record.key);
+        shown.record.value = decoded.value.as_deref().map(str::as_bytes).or(record.record.value);
         match self {
-            RecordFormatter::Format(format) => format.write(out, record),
-            RecordFormatter::Json => writeln!(out, "{}", json_output::json(&JsonRecord::of(record, mark))),
+            RecordFormatter::Format(format) => format.write(out, &shown),
+            RecordFormatter::Json => {
+                // The bytes stay in the line, so that `produce -J` restores the record exactly.
+                let mut line = json_output::json(&JsonRecord::of(record, mark));
+                for (name, json) in [("key_json", &decoded.key), ("payload_json", &decoded.value)] {
+                    if let Some(json) = json {
+                        line.pop();
+                        line += &format!(",\"{name}\":{json}}}");
+                    }
+                }
+                writeln!(out, "{line}")
+            }
             RecordFormatter::Plain { separator, end } => {
                 if let Some(separator) = separator {
-                    out.write_all(record.record.key.unwrap_or_default())?;
+                    out.write_all(shown.record.key.unwrap_or_default())?;
                     out.write_all(separator)?;
                 }
-                out.write_all(record.record.value.unwrap_or_default())?;
+                out.write_all(shown.record.value.unwrap_or_default())?;
                 out.write_all(end)
             }
         }
@@ -137,6 +160,8 @@ enum StopReason {
     Count,
     Pipe,
     Write(io::Error),
+    Interrupt,
+    Registry(String),
 }
 
 async fn work(arguments: &Arguments) -> Result<(), String> {
@@ -148,6 +173,10 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         settings.push(format!("auto.offset.reset={reset}"));
     }
     let (cluster, mut properties) = connect(&arguments.bootstrap, &settings, Role::Consumer).await?;
+    let mut decoder = match arguments.decode {
+        true => Some(Decoder::new(arguments.registry.connect(&properties).await?, &arguments.topic)),
+        false => None,
+    };
     let bounded =
         arguments.exit || arguments.position.iter().any(|position| matches!(position, Position::Until(_)));
     let (mut outcomes, mut hidden) = (None, Vec::new());
@@ -196,6 +225,19 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                         }
                     }
                 }
+                if let Some(decoder) = &mut decoder {
+                    let stop = tokio::select! {
+                        done = decoder.prepare(&mut fetched) => done.err().map(StopReason::Registry),
+                        _ = tokio::signal::ctrl_c() => Some(StopReason::Interrupt),
+                    };
+                    if stop.is_some() {
+                        consumer
+                            .rewind(&fetched, &ConsumedOffsets::default())
+                            .map_err(|error| error.to_string())?;
+                        stopped = stop;
+                        break;
+                    }
+                }
                 // Track the printed records, so that a group commits only those.
                 let mut consumed = ConsumedOffsets::default();
                 let mut beyond = Vec::new();
@@ -209,9 +251,13 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                             return Ok(());
                         }
                         let mark = outcomes.as_ref().and_then(|outcomes| outcomes.of(record));
-                        formatter.write(&mut out, record, mark).map_err(|error| match error.kind() {
-                            io::ErrorKind::BrokenPipe => StopReason::Pipe,
-                            _ => StopReason::Write(error),
+                        let decoded =
+                            decoder.as_mut().map(|decoder| decoder.decode(record)).unwrap_or_default();
+                        formatter.write(&mut out, record, mark, &decoded).map_err(|error| {
+                            match error.kind() {
+                                io::ErrorKind::BrokenPipe => StopReason::Pipe,
+                                _ => StopReason::Write(error),
+                            }
                         })?;
                         consumed.note(record);
                         remaining -= 1;
@@ -265,17 +311,24 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
             ));
         }
     }
+    let mut registry_error = None;
     let flushed = match stopped {
         Some(StopReason::Pipe) => Ok(()),
         Some(StopReason::Write(error)) => Err(error),
-        Some(StopReason::Count) | None => out.flush(),
+        Some(StopReason::Registry(why)) => {
+            registry_error = Some(stdio::without_controls(&why).into_owned());
+            out.flush()
+        }
+        Some(StopReason::Count | StopReason::Interrupt) | None => out.flush(),
     };
     consumer.close().await.map_err(|error| error.to_string())?;
     match flushed {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(format!("failed to write to standard output: {error}"))
         }
-        _ if incomplete.is_empty() => Ok(()),
+        _ if incomplete.is_empty() => {
+            registry_error.map_or_else(|| decoder.map_or(Ok(()), Decoder::finish), Err)
+        }
         _ => Err(format!(
             "{}\n    next: export again after it has ended, or add -X isolation.level=read_uncommitted",
             incomplete.join("\n")

@@ -1,6 +1,8 @@
 //! `ottla produce` and `ottla consume`: a console producer and consumer with kcat's options.
 
 mod consume;
+mod decode;
+mod encode;
 mod format;
 mod json;
 mod position;

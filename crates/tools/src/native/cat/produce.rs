@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_admin::registry::Part;
 use ottla_cli::files::Beginning;
 use ottla_client::{Cluster, Producer, Role, ToSend};
 use ottla_protocol::ErrorCode;
@@ -17,6 +18,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::super::{block_on, end};
+use super::encode::{Encoders, SchemaOptions};
 use super::format::delimiter;
 use super::{connect, no_partition};
 use crate::not_found;
@@ -24,7 +26,7 @@ use crate::not_found;
 /// Produce one record for each line of standard input. The options follow kcat.
 #[derive(Debug, Parser)]
 #[command(
-    after_help = "Examples:\n  seq 1000 | ottla produce -t orders\n  echo 'k1:hello' | ottla produce -t orders -K: -H source=shell\n  ottla produce -t images picture.png        send the file as one record\n  ottla produce -J orders.jsonl              restore the output of ottla consume -J"
+    after_help = "Examples:\n  seq 1000 | ottla produce -t orders\n  echo 'k1:hello' | ottla produce -t orders -K: -H source=shell\n  ottla produce -t images picture.png        send the file as one record\n  ottla produce -J orders.jsonl              restore the output of ottla consume -J\n  ottla produce -t orders --value-schema -l orders.txt   encode each line of JSON with orders-value"
 )]
 pub(in super::super) struct Arguments {
     /// Bootstrap servers, as a comma-separated list of host:port.
@@ -70,6 +72,8 @@ pub(in super::super) struct Arguments {
     /// Set a producer configuration property.
     #[arg(short = 'X', value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    #[command(flatten)]
+    schemas: SchemaOptions,
     /// Files to send, each as one record unless -l or -J is given.
     files: Vec<PathBuf>,
 }
@@ -94,6 +98,8 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
     let mut settings = arguments.settings.clone();
     settings.extend(arguments.compression.iter().map(|codec| format!("compression.type={codec}")));
     let (cluster, properties) = connect(&arguments.bootstrap, &settings, Role::Producer).await?;
+    let encoders =
+        arguments.schemas.load(arguments.topic.as_deref().unwrap_or_default(), &properties).await?;
     let producer = Producer::new(cluster.clone(), &properties).await.map_err(|error| error.to_string())?;
     let headers = arguments
         .header
@@ -109,6 +115,7 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         cluster: &cluster,
         producer: &producer,
         headers: &headers,
+        encoders,
         left: arguments.count.unwrap_or(u64::MAX),
         waiting: VecDeque::new(),
         failed: 0,
@@ -171,6 +178,7 @@ struct Sender<'a> {
     cluster: &'a Cluster,
     producer: &'a Producer,
     headers: &'a [Header<'a>],
+    encoders: Encoders,
     left: u64,
     waiting: VecDeque<ottla_client::Sent>,
     failed: u64,
@@ -289,13 +297,23 @@ impl Sender<'_> {
             Some((key, value)) => (Some(key), value),
             None => (None, record),
         };
+        // A blank line is no JSON, and files often end with one.
+        if self.encoders.encodes_values() && !self.arguments.null && record.trim_ascii().is_empty() {
+            return Ok(());
+        }
         let none = |bytes: &&[u8]| !(self.arguments.null && bytes.is_empty());
+        let key = key.filter(none).or(self.arguments.key.as_deref().map(str::as_bytes));
+        let value = Some(value).filter(none);
+        let number = self.arguments.count.unwrap_or(u64::MAX) - self.left + 1;
+        let encode =
+            |part, json| self.encoders.encode(part, json).map_err(|why| format!("record {number}: {why}"));
+        let (encoded_key, encoded_value) = (encode(Part::Key, key)?, encode(Part::Value, value)?);
         self.take(&ToSend {
             topic: self.arguments.topic.as_deref().unwrap_or_default(),
             partition: self.arguments.partition.filter(|partition| *partition >= 0),
             timestamp: None,
-            key: key.filter(none).or(self.arguments.key.as_deref().map(str::as_bytes)),
-            value: Some(value).filter(none),
+            key: encoded_key.as_deref().or(key),
+            value: encoded_value.as_deref().or(value),
             headers: self.headers,
         })
         .await

@@ -25,7 +25,7 @@ use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 15] = [
+pub(crate) const OWN: [&str; 16] = [
     "completion",
     "config",
     "consume",
@@ -38,6 +38,7 @@ pub(crate) const OWN: [&str; 15] = [
     "node",
     "produce",
     "rebalance",
+    "schema",
     "status",
     "tier",
     "topic",

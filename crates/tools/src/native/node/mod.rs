@@ -4,7 +4,6 @@ mod check;
 mod drain;
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -79,15 +78,7 @@ impl Leaving {
         if self.plan || self.yes {
             return Ok(self.yes);
         }
-        let mut answer = String::new();
-        if io::stdin().is_terminal() {
-            eprint!("proceed? [y/N] ");
-            io::stdin().read_line(&mut answer).map_err(|error| error.to_string())?;
-        }
-        match answer.trim() {
-            "y" | "Y" | "yes" => Ok(true),
-            _ => Err("not confirmed, so nothing was changed\n    next: add --yes".to_owned()),
-        }
+        super::confirm().map(|()| true)
     }
 }
 
