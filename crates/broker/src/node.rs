@@ -377,6 +377,21 @@ impl Node {
         self.registry_port.url()
     }
 
+    /// Sends a request of the REST API to this node's schema registry without a connection, and returns a future of the
+    /// response's status and body. Returns `None` if the node serves no registry.
+    ///
+    /// The caller must have authenticated `user` (`None` for `ANONYMOUS`). The request is authorized for that user at `address`.
+    pub fn call_schema_registry(
+        &self,
+        user: Option<&str>,
+        address: std::net::IpAddr,
+        method: &str,
+        target: &str,
+        body: String,
+    ) -> Option<impl Future<Output = (u16, String)> + Send + use<>> {
+        self.registry_port.call((user, address), (method, target, body))
+    }
+
     /// Returns the address at which an in-process client can connect without credentials, and whether it is a
     /// controller listener. Prefers the first plaintext client listener. Returns `None` if
     /// [`Node::requires_authentication`] is true.

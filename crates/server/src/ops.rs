@@ -10,7 +10,7 @@ use ottla_config::NodeConfig;
 use ottla_config::node::OpsListener;
 use ottla_ops::{
     Bound, ConsoleSettings, HistogramSample, LocalEndpoint, LocalNode, MetricSample, NodeStatus, Ops,
-    PublicEndpoints, RestartCheck, SaslListener, State,
+    PublicEndpoints, RestartCheck, SaslListener, SchemaRegistryRequest, State,
 };
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{info, warn};
@@ -223,6 +223,22 @@ impl LocalNode for NodeAdapter {
 
     fn console(&self) -> ConsoleSettings {
         self.console.clone()
+    }
+
+    fn schema_registry_url(&self) -> Option<String> {
+        self.node()?.schema_registry_url()
+    }
+
+    fn call_schema_registry(
+        &self,
+        request: SchemaRegistryRequest<'_>,
+    ) -> Pin<Box<dyn Future<Output = (u16, String)> + Send>> {
+        let SchemaRegistryRequest { user, address, method, target, body, .. } = request;
+        let body = body.unwrap_or_default();
+        match self.node().and_then(|node| node.call_schema_registry(user, address, method, target, body)) {
+            Some(response) => Box::pin(response),
+            None => Box::pin(std::future::ready((503, String::new()))),
+        }
     }
 
     fn public_endpoints(&self) -> PublicEndpoints {

@@ -1,7 +1,7 @@
 //! The schema registry's port in a build without the feature `schema-registry`: a node that is configured for it does not start.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ottla_config::NodeConfig;
 use ottla_status::{HistogramSink, MetricSink};
@@ -37,6 +37,14 @@ impl RegistryPort {
     }
 
     pub(super) fn url(&self) -> Option<String> {
+        None
+    }
+
+    pub(super) fn call(
+        &self,
+        _: (Option<&str>, IpAddr),
+        _: (&str, &str, String),
+    ) -> Option<std::future::Ready<(u16, String)>> {
         None
     }
 

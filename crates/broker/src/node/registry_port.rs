@@ -1,7 +1,7 @@
 //! Connects the schema registry's port to the node.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ottla_config::NodeConfig;
 use ottla_status::{HistogramSink, MetricSink};
@@ -50,6 +50,14 @@ impl RegistryPort {
 
     pub(super) fn url(&self) -> Option<String> {
         self.0.as_ref().map(|server| server.url().to_owned())
+    }
+
+    pub(super) fn call(
+        &self,
+        caller: (Option<&str>, IpAddr),
+        request: (&str, &str, String),
+    ) -> Option<impl Future<Output = (u16, String)> + Send + use<>> {
+        self.0.as_ref().map(|server| server.call(caller, request))
     }
 
     pub(super) fn report_metrics(&self, sink: &mut MetricSink<'_>) {

@@ -6,11 +6,12 @@ mod authorization;
 mod browsers;
 mod connections;
 mod exchange;
+mod in_process;
 mod metrics;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ pub(crate) struct RegistryServer {
     socket: Mutex<Option<TcpListener>>,
     /// Dropping the sender ends the thread.
     thread: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
+    started: OnceLock<in_process::Started>,
 }
 
 struct Settings {
@@ -123,6 +125,7 @@ impl RegistryServer {
             metrics: Arc::default(),
             socket: Mutex::new(Some(socket)),
             thread: Mutex::default(),
+            started: OnceLock::new(),
         })
     }
 
@@ -155,6 +158,7 @@ impl RegistryServer {
             parsers: Workers::default(),
         });
         runtime.spawn(shared.clone().become_ready());
+        self.started.get_or_init(|| in_process::Started(Arc::downgrade(&shared), runtime.handle().clone()));
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new().name("registry-http".into()).spawn(move || {
             let _supervised = supervised;

@@ -191,8 +191,8 @@ fn print_banner(
     }
     outln!("");
     if let Some(secrets) = secrets {
-        registry.inspect(|urls| secrets.print_registry_hint(urls));
-        secrets.print_banner(&bootstrap)?;
+        registry.as_ref().inspect(|urls| secrets.print_registry_hint(urls));
+        secrets.print_banner(&bootstrap, registry.as_deref())?;
     } else {
         outln!("Try, with any Kafka client:");
         outln!("  kcat -b {bootstrap} -L");

@@ -34,6 +34,7 @@ mod recovery;
 mod registry_security;
 mod released;
 mod revocation;
+mod schema_commands;
 mod scripts;
 mod security;
 mod seeds;
@@ -78,6 +79,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("packages", packages::run),
     ("dev", dev::run),
     ("tier-tools", tier_tools::run),
+    ("schema-commands", schema_commands::run),
     ("recovery", recovery::run),
     ("released", released::run),
     ("directories", directories::run),
@@ -176,6 +178,7 @@ const SETS: &[(&str, &[&str])] = &[
             "scripts",
             "dev",
             "tier-tools",
+            "schema-commands",
             "recovery",
             "released",
             "directories",

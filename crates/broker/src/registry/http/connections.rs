@@ -50,6 +50,21 @@ pub(super) struct Client {
     activity: Arc<Activity>,
 }
 
+impl Client {
+    /// Stands for a user of the console.
+    pub(super) fn without_connection(shared: Arc<Shared>, address: SocketAddr) -> Client {
+        let (host, activity) = (java_address(address.ip()).into(), Arc::new(Activity(Mutex::default())));
+        Client {
+            shared,
+            address,
+            host,
+            principal: Principal::anonymous(),
+            login: LastLogin::default(),
+            activity,
+        }
+    }
+}
+
 /// When a connection is closed, or `None` during a request, whose steps have their own timeouts.
 struct Activity(Mutex<Option<Instant>>);
 

@@ -110,6 +110,16 @@ pub(super) fn properties(bootstrap: &str, authority: &str, (user, password): (&s
     )
 }
 
+/// Returns the properties with which Confluent's serializers and `ottla schema` reach the registry as the same user.
+pub(super) fn registry_properties(urls: &str, authority: &str) -> String {
+    format!(
+        "schema.registry.url={urls}\n\
+         schema.registry.ssl.truststore.type=PEM\n\
+         schema.registry.ssl.truststore.location={authority}\n\
+         basic.auth.credentials.source=SASL_INHERIT\n"
+    )
+}
+
 impl ClientSettings<'_> {
     pub(super) fn programs(&self) -> [Program; 4] {
         let program = |name, file, text: &str| {

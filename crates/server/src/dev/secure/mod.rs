@@ -117,9 +117,12 @@ impl Secrets {
     }
 
     /// Writes the client settings and example programs, and prints them.
-    pub(super) fn print_banner(&self, bootstrap: &str) -> Result<(), String> {
+    pub(super) fn print_banner(&self, bootstrap: &str, registry: Option<&str>) -> Result<(), String> {
         let settings = |user: &str| {
-            clients::properties(bootstrap, &self.path(certificates::AUTHORITY), (user, self.password(user)))
+            let authority = self.path(certificates::AUTHORITY);
+            let registry =
+                registry.map(|urls| clients::registry_properties(urls, &authority)).unwrap_or_default();
+            clients::properties(bootstrap, &authority, (user, self.password(user))) + &registry
         };
         for user in &USERS[1..] {
             write(&self.dir.join(format!("{user}.properties")), &settings(user))?;
@@ -182,7 +185,7 @@ mod tests {
         let again = Secrets::of(data.path()).expect("the same");
         assert!(!again.is_new);
         assert_eq!(again.password("alice"), new.password("alice"));
-        new.print_banner("localhost:1,localhost:2").expect("written");
+        new.print_banner("localhost:1,localhost:2", Some("https://localhost:3")).expect("written");
         for entry in fs::read_dir(data.path().join(DIR)).expect("a directory") {
             let entry = entry.expect("an entry");
             let mode = entry.metadata().expect("a file").permissions().mode();
