@@ -26,7 +26,7 @@ use crate::movers::LogDirMover;
 use crate::partition::ReplicaManager;
 use crate::partition::catching_up::CatchingUp;
 use crate::partition::{Partition, Relocation};
-use crate::registry::SchemaStore;
+use crate::registry::{RecordValidator, SchemaStore};
 use crate::security::ListenerSecurity;
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
@@ -58,6 +58,7 @@ pub(crate) struct Services {
     pub(crate) cleaners: Arc<LogCleaner>,
     /// This node's copy of the schema registry.
     pub(crate) schemas: Arc<SchemaStore>,
+    pub(crate) validator: RecordValidator,
     pub(crate) tier: Option<TieredStorage>,
     /// The disk space monitor of the log directories.
     pub(crate) volumes: Arc<DiskMonitor>,

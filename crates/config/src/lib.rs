@@ -41,7 +41,7 @@ pub use problem::{OWN_ADDRESS, Problem, Problems};
 pub use properties::Properties;
 pub use spelling::{look_alike, odd_spelling, unmeant_directory};
 pub use suggest::{edits, nearest, nearest_name};
-pub use topic::{Overrides, RemoteRules, TopicConfig, TopicRules};
+pub use topic::{Overrides, RemoteRules, SchemaValidation, TopicConfig, TopicRules};
 
 /// Deprecated name of [`ConfigError`].
 #[deprecated(note = "renamed to `ConfigError`")]

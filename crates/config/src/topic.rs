@@ -3,6 +3,7 @@
 
 mod remote;
 mod rules;
+mod schema_validation;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use crate::settings::Settings;
 use crate::value::{Value, ValueError};
 pub use remote::RemoteRules;
 pub use rules::TopicRules;
+pub use schema_validation::SchemaValidation;
 
 /// Values that were set for one resource, by key.
 pub type Overrides = BTreeMap<String, String>;
@@ -299,8 +301,15 @@ pub fn validate_topic(
         checked.remove("segment.bytes");
         checked.entry("internal.segment.bytes".to_owned()).or_insert_with(|| text.clone());
     }
-    let config =
-        TopicConfig::of_topic(settings, &checked).map_err(|error| ConfigError::config(error.to_string()))?;
+    let rules =
+        TopicRules::of_topic(settings, &checked).map_err(|error| ConfigError::config(error.to_string()))?;
+    if rules.takes_dead_letters && rules.schema_validation != [SchemaValidation::None; 2] {
+        return Err(ConfigError::config(
+            "A topic with errors.deadletterqueue.group.enable=true cannot validate schemas, because a rejected dead letter \
+             would be lost. Remove ottla.schema.validation.key and ottla.schema.validation.value.",
+        ));
+    }
+    let config = rules.config;
     config.consistent()?;
     if config.remote_storage {
         if !settings.boolean("remote.log.storage.system.enable") {

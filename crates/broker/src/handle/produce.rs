@@ -7,6 +7,7 @@ mod conditional;
 mod failed_batches;
 mod partition_error;
 mod request_checks;
+mod schema_check;
 mod storage_limit;
 
 use std::sync::Arc;
@@ -52,6 +53,8 @@ const MIN_DISK_TIMEOUT: Duration = Duration::from_secs(10);
 enum Attempted {
     Appended(Appended),
     Queued(QueuedAppend),
+    /// The records wait for the schema registry first.
+    Unvalidated(QueuedAppend),
 }
 
 /// A Produce response while it is built.
@@ -198,7 +201,10 @@ fn append_all(
                     })
                 }
                 Ok((partition, Attempted::Queued(append))) => {
-                    queued.push((position, partition, (records.len(), Sent::of(records)), append))
+                    queued.push((position, partition, Sent::of(records), append, None))
+                }
+                Ok((partition, Attempted::Unvalidated(append))) => {
+                    queued.push((position, partition, Sent::of(records), append, Some(call.thread.clone())))
                 }
                 Err(error) => results.fail(call, position, error, Sent::of(records))?,
             }
@@ -215,8 +221,20 @@ fn append_all(
     let (done, appended) = oneshot::channel();
     event_loop::spawn(async move {
         let mut appended = Vec::with_capacity(queued.len());
-        for (position, partition, batch, append) in queued {
-            appended.push((position, partition, batch, append.run(deadline).await));
+        for (position, partition, sent, append, unvalidated_on) in queued {
+            let bytes = append.records().len();
+            let result = async {
+                if let Some(thread) = unvalidated_on {
+                    schema_check::with_registry(&thread.services, &partition, append.records(), deadline)
+                        .await?;
+                }
+                append
+                    .run(deadline)
+                    .await
+                    .map_err(|reason| PartitionError::from_append(&partition, reason, bytes))
+            };
+            let result = result.await;
+            appended.push((position, partition, (bytes, sent), result));
         }
         drop(done.send(appended));
     });
@@ -224,12 +242,7 @@ fn append_all(
         for (position, partition, (bytes, sent), result) in appended.await.map_err(|_| STOPPING)? {
             match result {
                 Ok(done) => results.succeed(position, (partition, done), bytes, acks, || sent),
-                Err(reason) => results.fail(
-                    &owned.call(),
-                    position,
-                    PartitionError::from_append(&partition, reason, bytes),
-                    sent,
-                )?,
+                Err(error) => results.fail(&owned.call(), position, error, sent)?,
             }
         }
         results.finish(&owned.call(), acks, timeout)?.reply(Ok(Reply::default())).await
@@ -344,14 +357,21 @@ fn append(
     // A malformed header is rejected by the append, with the reason.
     let is_zstd =
         || BatchHeader::parse(records).is_ok_and(|batch| batch.compression() == Some(Compression::Zstd));
-    let attempted = match call.version() < ZSTD_FROM && is_zstd() {
-        true => Err(AppendRejection::Code(ErrorCode::UnsupportedCompressionType)),
-        false => with_compression_buffers(|buffers| {
+    let queue = || partition.queue_append(records, request.acks, guard);
+    let attempted = if call.version() < ZSTD_FROM && is_zstd() {
+        Err(AppendRejection::Code(ErrorCode::UnsupportedCompressionType))
+    } else if schema_check::needs_registry(call.services(), &partition, records)? {
+        queue().map(Attempted::Unvalidated)
+    } else {
+        let appended = with_compression_buffers(|buffers| {
             partition.try_append_produced(records, request.acks, call.now_ms(), buffers, guard)
-        }),
+        });
+        appended.and_then(|appended| match appended {
+            Some(done) => Ok(Attempted::Appended(done)),
+            None => queue().map(Attempted::Queued),
+        })
     };
-    let queue = || partition.queue_append(records, request.acks, guard).map(Attempted::Queued);
-    match attempted.and_then(|appended| appended.map_or_else(queue, |done| Ok(Attempted::Appended(done)))) {
+    match attempted {
         Ok(attempted) => Ok((partition, attempted)),
         Err(reason) => Err(PartitionError::from_append(&partition, reason, records.len())),
     }

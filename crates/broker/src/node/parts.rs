@@ -24,7 +24,7 @@ use crate::metadata::cache::MetadataCache;
 use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, DirQueues, LocalLogs};
 use crate::network::listen::BoundListener;
 use crate::partition::ReplicaManager;
-use crate::registry::SchemaStore;
+use crate::registry::{RecordValidator, SchemaStore};
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
 use crate::services::Services;
@@ -73,6 +73,7 @@ pub(super) fn services(
         movers: Arc::default(),
         cleaners: Arc::default(),
         schemas: Arc::new(SchemaStore::new(&replicas)),
+        validator: RecordValidator::default(),
         tier: TieredStorage::open(&replicas)?,
         volumes: Arc::new(volumes),
         admission: ConnectionQuotas::new(connections::Limits::of(file, file)),

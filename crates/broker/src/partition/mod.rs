@@ -35,7 +35,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
-use ottla_config::TopicRules;
+use crossbeam_utils::atomic::AtomicCell;
+use ottla_config::{SchemaValidation, TopicRules};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Replica, WriteQueue};
 use parking_lot::{Mutex, MutexGuard};
@@ -83,6 +84,8 @@ pub(crate) struct Partition {
     /// Orders the [`QueuedAppend`]s, so that the partition takes one thread of its directory at most.
     write_queue: Mutex<WriteQueue<Arc<tokio::sync::Notify>>>,
     waiters: Waiters,
+    /// A copy of the topic's settings, which Produce reads before it takes the lock.
+    schema_validation: [AtomicCell<SchemaValidation>; 2],
     brokers: Arc<BrokerRegistry>,
     /// The traffic since it was last added to `topic_traffic`.
     traffic: TopicTraffic,
@@ -146,6 +149,11 @@ impl Partition {
     /// Shares the topic's traffic totals with this partition.
     pub(crate) fn set_topic_traffic(&mut self, traffic: Arc<TopicTotals>) {
         self.topic_traffic = traffic;
+    }
+
+    /// Returns how the keys and the values of produced records are validated.
+    pub(crate) fn schema_validation(&self) -> [SchemaValidation; 2] {
+        self.schema_validation.each_ref().map(AtomicCell::load)
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {
@@ -236,6 +244,7 @@ impl Partition {
 
     /// Applies a new topic configuration.
     pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
+        self.schema_validation.iter().zip(config.schema_validation).for_each(|(cell, new)| cell.store(new));
         let mut state = self.state.lock();
         self.prepare_config(&mut state, &config);
         self.call(&mut state, |replica, host| replica.configure(config, host));

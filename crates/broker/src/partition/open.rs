@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize};
 
 use arc_swap::ArcSwap;
+use crossbeam_utils::atomic::AtomicCell;
 use ottla_config::TopicRules;
 use ottla_log::{Error, LogIdentity, PartitionDir, RemovalReason};
 use ottla_metrics::TopicTraffic;
@@ -112,6 +113,7 @@ impl Partition {
                 log.log_end()
             );
         }
+        let schema_validation = config.schema_validation.map(AtomicCell::new);
         let mut replica = Replica::new(log, config);
         replica.track_log_start(checkpointed.log_start);
         Ok(Partition {
@@ -133,6 +135,7 @@ impl Partition {
             pending_resignations: AtomicU32::new(0),
             write_queue: Mutex::default(),
             waiters: Waiters::default(),
+            schema_validation,
             brokers: brokers.clone(),
             traffic: TopicTraffic::default(),
             topic_traffic: Arc::default(),

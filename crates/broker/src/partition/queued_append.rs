@@ -74,6 +74,10 @@ impl QueuedAppend {
         self
     }
 
+    pub(crate) fn records(&self) -> &[u8] {
+        &self.records
+    }
+
     /// Waits for the partition's earlier appends and for a stuck disk, and then appends. Until then it holds no thread, and
     /// fails without having written anything if the leader changes or `deadline` passes.
     pub(crate) async fn run(self, deadline: Instant) -> Result<Appended, AppendRejection> {

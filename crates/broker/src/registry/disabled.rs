@@ -1,11 +1,14 @@
 //! Stands in for the schema registry in a build without the feature `schema-registry`.
 
+mod verdict;
+
 use std::sync::Arc;
 
 use ottla_status::MetricSink;
 
 use crate::controller::ControllerHost;
-use crate::partition::ReplicaManager;
+use crate::partition::{Partition, ReplicaManager};
+pub(crate) use verdict::{InvalidBatch, Verdict};
 
 pub(crate) struct SchemaStore(());
 
@@ -19,4 +22,25 @@ impl SchemaStore {
     pub(crate) fn stop(&self) {}
 
     pub(crate) fn report_metrics(&self, _: &mut MetricSink<'_>) {}
+}
+
+/// Rejects the records of every topic that requires validation, instead of accepting them unchecked.
+#[derive(Default)]
+pub(crate) struct RecordValidator(());
+
+impl RecordValidator {
+    pub(crate) fn check(&self, _: &SchemaStore, _: &Partition, _: &[u8]) -> Verdict {
+        Verdict::Invalid(InvalidBatch::whole(
+            "the topic validates schemas, but its leader was built without the feature schema-registry",
+        ))
+    }
+
+    pub(crate) async fn check_with_registry(
+        &self,
+        store: &Arc<SchemaStore>,
+        partition: &Partition,
+        records: &[u8],
+    ) -> Verdict {
+        self.check(store, partition, records)
+    }
 }

@@ -2,6 +2,10 @@
 
 mod http;
 mod store;
+mod validation;
+mod verdict;
 
 pub(crate) use http::{RegistryServer, ServerParts};
 pub(crate) use store::SchemaStore;
+pub(crate) use validation::RecordValidator;
+pub(crate) use verdict::{InvalidBatch, Verdict};

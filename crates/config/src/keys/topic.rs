@@ -62,6 +62,10 @@ keys! {
         "Records newer than this many ms are not compacted.";
     Int "min.insync.replicas" = "1", AtLeast(1.0), Medium, ClusterWide, Served,
         "Minimum ISR size for a produce request with acks=all to succeed.";
+    String internal "ottla.schema.validation.key" = "none", OneOf(&["none", "id", "payload"]), Medium, ClusterWide, Served,
+        "Like ottla.schema.validation.value, for keys and the subject TOPIC-key.";
+    String internal "ottla.schema.validation.value" = "none", OneOf(&["none", "id", "payload"]), Medium, ClusterWide, Served,
+        "With id, each value must carry a schema ID of the subject TOPIC-value. With payload, it must also match that schema.";
     Boolean "preallocate" = "false", Any, Medium, ClusterWide, NoEffect("files grow as they are written"),
         "Whether new segment files are preallocated to their full size.";
     Long "remote.copy.lag.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Served,

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use super::{Overrides, Reader, RemoteRules, TopicConfig, default_value};
+use super::{
+    Overrides, Reader, RemoteRules, SchemaValidation, TopicConfig, default_value, schema_validation,
+};
 use crate::keys::topic_key;
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
@@ -21,6 +23,8 @@ pub struct TopicRules {
     pub takes_dead_letters: bool,
     /// The tiered storage settings.
     pub remote: RemoteRules,
+    /// `ottla.schema.validation.key` and `ottla.schema.validation.value`
+    pub schema_validation: [SchemaValidation; 2],
     /// Whether a setting that governs deletion cannot be read, so that nothing may be deleted or compacted.
     pub is_deletion_suspended: bool,
 }
@@ -57,6 +61,7 @@ impl TopicRules {
         TopicRules {
             remote: RemoteRules::read(&config, &read),
             config,
+            schema_validation: schema_validation::read(&read),
             is_deletion_suspended: false,
             max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
             takes_dead_letters: read.boolean("errors.deadletterqueue.group.enable"),

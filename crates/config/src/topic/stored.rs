@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Overrides, Reader, RemoteRules, TopicRules, default_value};
+use super::{Overrides, Reader, RemoteRules, SchemaValidation, TopicRules, default_value, schema_validation};
 use crate::keys::{topic_key, topic_keys, topic_synonyms};
 use crate::older::small_segment_bytes;
 use crate::settings::Settings;
@@ -53,6 +53,11 @@ impl TopicRules {
             rules.config.remote_storage = settings.boolean("remote.log.storage.system.enable");
             rules.config.remote_copy_disabled = true;
             rules.remote = RemoteRules::read(&rules.config, &Reader(&value));
+        }
+        for (key, validation) in schema_validation::KEYS.iter().zip(&mut rules.schema_validation) {
+            if unreadable.iter().any(|(name, _)| name == key) {
+                *validation = SchemaValidation::Payload;
+            }
         }
         if unreadable.iter().any(|(name, _)| governs_deletion(name)) {
             rules.suspend_deletion();
@@ -128,5 +133,14 @@ mod tests {
     fn conflicting_broker_settings_do_not_drop_the_default_retention() {
         let (rules, _) = read("log.retention.ms=-1 listeners=nonsense", "");
         assert_eq!(rules.retention_ms, -1);
+    }
+
+    #[test]
+    fn an_unreadable_schema_validation_is_the_strictest() {
+        use crate::SchemaValidation::{Id, None, Payload};
+        assert_eq!(read("", "").0.schema_validation, [None, None]);
+        let (rules, problems) =
+            read("", "ottla.schema.validation.key=id ottla.schema.validation.value=rules");
+        assert_eq!((rules.schema_validation, problems), ([Id, Payload], 1));
     }
 }

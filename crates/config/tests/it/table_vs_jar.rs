@@ -87,7 +87,7 @@ fn table_equals_the_jar() {
         ("group", keys::group_keys()),
         ("client-metrics", keys::client_metrics_keys()),
     ] {
-        ours.extend(list.iter().map(|key| row(family, key)));
+        ours.extend(list.iter().filter(|key| !key.name.starts_with("ottla.")).map(|key| row(family, key)));
     }
     for key in keys::topic_keys() {
         for synonym in keys::topic_synonyms(key.name) {

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::IDS_FROM;
 use crate::partition::{AppendRejection, Partition};
+use crate::registry::InvalidBatch;
 use crate::request::Call;
 
 /// The first version whose response names the current leader (KIP-951).
@@ -23,17 +24,23 @@ const STORAGE_ERROR_FROM: i16 = 4;
 pub(super) struct PartitionError {
     reason: AppendRejection,
     log_start_offset: i64,
+    /// The records that failed schema validation, by their index in the batch.
+    records: Vec<(i32, String)>,
 }
 
 impl PartitionError {
     /// Creates an error that was detected before the append.
     pub(super) fn before_append(error: ErrorCode) -> PartitionError {
-        PartitionError { reason: AppendRejection::Code(error), log_start_offset: -1 }
+        PartitionError { reason: AppendRejection::Code(error), log_start_offset: -1, records: Vec::new() }
     }
 
     /// Creates an error for a failed transaction verification.
     pub(super) fn unverified(error: ErrorCode, reason: String) -> PartitionError {
-        PartitionError { reason: AppendRejection::Sequence(error, reason), log_start_offset: -1 }
+        PartitionError {
+            reason: AppendRejection::Sequence(error, reason),
+            log_start_offset: -1,
+            records: Vec::new(),
+        }
     }
 
     /// Creates an error for a failed append and updates the partition's metrics.
@@ -55,7 +62,13 @@ impl PartitionError {
             partition.traffic().failed_produce_requests.add(1);
             log_start_offset = partition.log_start();
         }
-        PartitionError { reason, log_start_offset }
+        PartitionError { reason, log_start_offset, records: Vec::new() }
+    }
+
+    /// Creates the error for a batch that failed schema validation.
+    pub(super) fn invalid_schema(partition: &Partition, batch: InvalidBatch) -> PartitionError {
+        let reason = AppendRejection::Sequence(ErrorCode::InvalidRecord, batch.message);
+        PartitionError { records: batch.records, ..PartitionError::from_append(partition, reason, 0) }
     }
 
     /// Builds the partition's response. If the leader has moved, adds its endpoint to `endpoints`.
@@ -103,6 +116,9 @@ impl PartitionError {
             AppendRejection::Sequence(error, message) => {
                 response.error_code = error.code();
                 response.error_message = Some(message);
+                response.record_errors.extend(self.records.into_iter().map(|(batch_index, reason)| {
+                    BatchIndexAndErrorMessage { batch_index, batch_index_error_message: Some(reason) }
+                }));
             }
             AppendRejection::Storage(message) => {
                 // Rate-limited: producers keep retrying, and the log lines must not fill the disk.
