@@ -6,23 +6,34 @@
 //! The `apache-avro` crate is not used: its reader builds the whole value in memory before any limit on the
 //! result could apply, and it would bring many dependencies only to parse the schema's JSON.
 
+mod check;
+mod compare;
 mod decode;
 mod encode;
 mod logical;
+mod parse;
+mod print;
 #[cfg(test)]
 mod tests;
+mod validate;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::limits::MAX_NAME_BYTES;
-use super::schema::{Import, parse_json};
 use logical::{Decimal, Time};
 
 pub(super) struct Schema {
     types: Vec<Type>,
+    /// One entry for each of `types`.
+    notes: Vec<Notes>,
+    /// The latest definition of each full name.
+    names: HashMap<String, usize>,
+    /// The types before this index come from references.
+    first_own: usize,
     root: usize,
+    /// The first malformed attribute that the parser ignored.
+    flaw: Option<String>,
 }
 
 enum Type {
@@ -46,6 +57,9 @@ enum Type {
     Record {
         name: String,
         fields: Vec<Field>,
+        /// The types that a value consists of, without those that take no bytes. A record of one such type is
+        /// replaced by that type. This keeps validation linear in the payload.
+        layout: Vec<usize>,
     },
     Array(usize),
     Map(usize),
@@ -57,7 +71,24 @@ struct Field {
     name: String,
     ty: usize,
     default: Option<Value>,
+    notes: Notes,
 }
+
+/// The attributes of a type or field that do not affect its encoding.
+#[derive(Default)]
+struct Notes {
+    doc: Option<String>,
+    /// A type's aliases are relative to its namespace.
+    aliases: Vec<String>,
+    /// An enum's `default`, or a field's `order` unless it is ascending.
+    choice: Option<String>,
+    /// Whether a record is declared as `error`.
+    is_error: bool,
+    /// The attributes that the specification does not reserve, such as `logicalType`.
+    properties: Vec<(String, Value)>,
+}
+
+const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
 impl Type {
     /// The name of the type as a branch of a union.
@@ -77,19 +108,31 @@ impl Type {
             Type::Union(_) => "union",
         }
     }
+
+    /// The value of the attribute `type`.
+    fn kind(&self) -> &str {
+        match self {
+            Type::Fixed { .. } => "fixed",
+            Type::Enum { .. } => "enum",
+            Type::Record { .. } => "record",
+            other => other.name(),
+        }
+    }
+
+    fn is_named(&self) -> bool {
+        matches!(self, Type::Fixed { .. } | Type::Enum { .. } | Type::Record { .. })
+    }
+
+    /// Whether a value takes no bytes.
+    fn is_empty(&self) -> bool {
+        match self {
+            Type::Record { layout, .. } => layout.is_empty(),
+            other => matches!(other, Type::Null | Type::Fixed { size: 0, .. }),
+        }
+    }
 }
 
 impl Schema {
-    pub(super) fn parse(text: &str, imports: &[Import]) -> Result<Schema, String> {
-        let mut parser = Parser::default();
-        for Import { name, text } in imports {
-            let parsed = parse_json(text).and_then(|json| parser.parse(&json, ""));
-            parsed.map_err(|why| format!("in its reference {name}: {why}"))?;
-        }
-        let root = parser.parse(&parse_json(text)?, "")?;
-        Ok(Schema { types: parser.types, root })
-    }
-
     /// Whether the branch of a union is clear without a wrapper object.
     fn is_unambiguous(&self, branches: &[usize]) -> bool {
         match *branches {
@@ -100,151 +143,15 @@ impl Schema {
     }
 }
 
-#[derive(Default)]
-struct Parser {
-    types: Vec<Type>,
-    names: HashMap<String, usize>,
+/// Returns the namespace and the simple name of a name that is written inside `namespace`.
+fn split<'a>(name: &'a str, namespace: &'a str) -> (&'a str, &'a str) {
+    name.rsplit_once('.').unwrap_or((namespace, name))
 }
 
-impl Parser {
-    fn add(&mut self, ty: Type) -> usize {
-        self.types.push(ty);
-        self.types.len() - 1
-    }
-
-    fn parse(&mut self, json: &Value, namespace: &str) -> Result<usize, String> {
-        match json {
-            Value::String(name) => self.by_name(name, &Map::new(), namespace),
-            Value::Array(branches) => {
-                let branches = branches.iter().map(|branch| self.parse(branch, namespace));
-                let branches = branches.collect::<Result<Vec<_>, _>>()?;
-                if branches.iter().any(|branch| matches!(self.types[*branch], Type::Union(_))) {
-                    return Err("a union directly contains another union".to_owned());
-                }
-                Ok(self.add(Type::Union(branches)))
-            }
-            Value::Object(object) => match required(object, "type")? {
-                Value::String(kind) => self.complex(kind, object, namespace),
-                nested => self.parse(nested, namespace),
-            },
-            other => Err(format!("{other} is not a type")),
-        }
-    }
-
-    fn by_name(&mut self, name: &str, object: &Map<String, Value>, namespace: &str) -> Result<usize, String> {
-        let ty = match name {
-            "null" => Type::Null,
-            "boolean" => Type::Boolean,
-            "int" => Type::Int(Time::of_int(object)),
-            "long" => Type::Long(Time::of_long(object)),
-            "float" => Type::Float,
-            "double" => Type::Double,
-            "bytes" => Type::Bytes(Decimal::of(object)),
-            "string" => Type::String,
-            _ => {
-                let found = self.names.get(&qualified(name, namespace)).or_else(|| self.names.get(name));
-                return found.copied().ok_or_else(|| format!("the type {name} is not defined"));
-            }
-        };
-        Ok(self.add(ty))
-    }
-
-    fn complex(&mut self, kind: &str, object: &Map<String, Value>, namespace: &str) -> Result<usize, String> {
-        let ty = match kind {
-            "array" => Type::Array(self.parse(required(object, "items")?, namespace)?),
-            "map" => Type::Map(self.parse(required(object, "values")?, namespace)?),
-            "record" | "error" | "enum" | "fixed" => return self.define(kind, object, namespace),
-            name => return self.by_name(name, object, namespace),
-        };
-        Ok(self.add(ty))
-    }
-
-    fn define(&mut self, kind: &str, object: &Map<String, Value>, namespace: &str) -> Result<usize, String> {
-        let namespace = object.get("namespace").and_then(Value::as_str).unwrap_or(namespace);
-        let name = qualified(name_of(object)?, namespace);
-        if name.len() > MAX_NAME_BYTES {
-            return Err(format!("a type's name is longer than {MAX_NAME_BYTES} bytes"));
-        }
-        // The name is defined before the fields, which may refer to it.
-        let index = self.add(Type::Null);
-        self.names.insert(name.clone(), index);
-        let list = |key| required(object, key)?.as_array().ok_or(format!("\"{key}\" is not an array"));
-        self.types[index] = match kind {
-            "fixed" => {
-                let size = required(object, "size")?.as_u64().and_then(|size| usize::try_from(size).ok());
-                let size = size.ok_or_else(|| format!("the size of {name} is not a number of bytes"))?;
-                Type::Fixed { name, size, decimal: Decimal::of(object) }
-            }
-            "enum" => {
-                let symbols = list("symbols")?.iter().map(|symbol| symbol.as_str().map(str::to_owned));
-                let symbols = symbols.collect::<Option<_>>().ok_or("an enum symbol is not a string")?;
-                Type::Enum { name, symbols }
-            }
-            _ => {
-                let namespace = name.rsplit_once('.').map_or("", |parts| parts.0);
-                Type::Record { fields: self.fields(list("fields")?, namespace)?, name }
-            }
-        };
-        Ok(index)
-    }
-
-    fn fields(&mut self, fields: &[Value], namespace: &str) -> Result<Vec<Field>, String> {
-        let mut names = HashSet::new();
-        let field = |field| {
-            let field = Value::as_object(field).ok_or("a field is not an object")?;
-            let name = name_of(field)?;
-            if !names.insert(name) {
-                return Err(format!("the field {name} is defined twice"));
-            }
-            let ty = self.parse(required(field, "type")?, namespace)?;
-            Ok(Field { name: name.to_owned(), ty, default: field.get("default").cloned() })
-        };
-        fields.iter().map(field).collect()
-    }
-}
-
-fn required<'a>(object: &'a Map<String, Value>, key: &str) -> Result<&'a Value, String> {
-    object.get(key).ok_or_else(|| match object.get("name").and_then(Value::as_str) {
-        Some(name) => format!("{name} has no \"{key}\""),
-        None => format!("a type or field has no \"{key}\""),
-    })
-}
-
-fn name_of(object: &Map<String, Value>) -> Result<&str, String> {
-    let name = required(object, "name")?.as_str().filter(|name| name.len() <= MAX_NAME_BYTES);
-    name.ok_or_else(|| format!("a name is not a string of at most {MAX_NAME_BYTES} bytes"))
-}
-
+/// Returns the full name of a name that is written inside `namespace`.
 fn qualified(name: &str, namespace: &str) -> String {
-    match namespace.is_empty() || name.contains('.') {
-        true => name.to_owned(),
-        false => format!("{namespace}.{name}"),
-    }
-}
-
-// SKELETON: replace.
-#[allow(clippy::todo, unused_variables)]
-impl Schema {
-    pub(super) fn check_new(&self) -> Result<(), String> {
-        todo!()
-    }
-    pub(super) fn canonical(&self) -> String {
-        todo!()
-    }
-    pub(super) fn normalized(&self) -> String {
-        todo!()
-    }
-    pub(super) fn validate(&self, payload: &[u8]) -> Result<(), String> {
-        todo!()
-    }
-    pub(super) fn compare(
-        &self,
-        writer: &Schema,
-        new_is: crate::compatibility::NewIs,
-    ) -> Result<Vec<crate::Incompatibility>, String> {
-        todo!()
-    }
-    pub(super) fn resolved(&self) -> String {
-        todo!()
+    match split(name, namespace) {
+        ("", simple) => simple.to_owned(),
+        (namespace, simple) => format!("{namespace}.{simple}"),
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::limits::shortened;
 use crate::{Error, Schema};
 
 /// Which data a new version of a schema must be able to read, and which earlier versions must be able to read its data.
@@ -63,6 +64,46 @@ pub struct Incompatibility {
 pub(crate) enum NewIs {
     Reader,
     Writer,
+}
+
+/// A comparison stops after this many findings in one direction.
+pub(crate) const MAX_FINDINGS: usize = 20;
+
+/// The wording of a rule. `{reader}` and `{writer}` stand for the two schemas, and `{0}`, `{1}` for details.
+pub(crate) struct Rule {
+    pub(crate) name: &'static str,
+    pub(crate) problem: &'static str,
+    /// The remedy if the new schema is the reader.
+    pub(crate) for_reader: &'static str,
+    /// The remedy if the new schema is the writer.
+    pub(crate) for_writer: &'static str,
+}
+
+impl Rule {
+    pub(crate) fn broken(
+        &self,
+        path: String,
+        new_is: NewIs,
+        details: &[&dyn fmt::Display],
+    ) -> Incompatibility {
+        let (reader, writer, remedy) = match new_is {
+            NewIs::Reader => ("the new schema", "the old schema", self.for_reader),
+            NewIs::Writer => ("the old schema", "the new schema", self.for_writer),
+        };
+        let fill = |template: &str| {
+            let mut text = template.replace("{reader}", reader).replace("{writer}", writer);
+            for (index, detail) in details.iter().enumerate() {
+                text = text.replace(&format!("{{{index}}}"), &format!("{:.200}", detail.to_string()));
+            }
+            text
+        };
+        Incompatibility {
+            rule: self.name,
+            path: shortened(path),
+            problem: fill(self.problem),
+            remedy: fill(remedy),
+        }
+    }
 }
 
 impl Compatibility {

@@ -3,6 +3,7 @@
 mod avro;
 mod compatibility;
 mod json;
+mod json_text;
 mod limits;
 mod protobuf;
 mod schema;

@@ -62,7 +62,11 @@ impl Import {
 }
 
 /// A parsed schema with its references.
-pub struct Schema(Parsed);
+pub struct Schema {
+    parsed: Parsed,
+    /// The bytes that the references leave for the text.
+    max_text_bytes: usize,
+}
 
 enum Parsed {
     Avro(avro::Schema),
@@ -90,18 +94,18 @@ impl Schema {
         if imports.len() > MAX_REFERENCES {
             return Err(format!("it has more than {MAX_REFERENCES} references").into());
         }
-        if text.len() + imports.iter().map(|it| it.name.len() + it.text.len()).sum::<usize>()
-            > MAX_SCHEMA_BYTES
-        {
+        let import_bytes: usize = imports.iter().map(|it| it.name.len() + it.text.len()).sum();
+        if text.len() + import_bytes > MAX_SCHEMA_BYTES {
             return Err(
                 format!("with its references, it is larger than {} MiB", MAX_SCHEMA_BYTES >> 20).into()
             );
         }
-        Ok(Schema(match format {
+        let parsed = match format {
             Format::Avro => Parsed::Avro(avro::Schema::parse(text, imports)?),
             Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, imports)?),
             Format::Json => Parsed::Json(json::Schema::parse(text, imports)?),
-        }))
+        };
+        Ok(Schema { parsed, max_text_bytes: MAX_SCHEMA_BYTES - import_bytes })
     }
 
     /// Checks the rules that apply when a schema is registered, such as valid Avro defaults.
@@ -109,12 +113,18 @@ impl Schema {
     /// # Errors
     /// The schema breaks one of them.
     pub fn check_new(&self) -> Result<(), Error> {
-        Ok(each_format!(&self.0, schema => schema.check_new())?)
+        each_format!(&self.parsed, schema => schema.check_new())?;
+        // Printing can lengthen a text, and the stored text must parse again.
+        if self.canonical().len() > self.max_text_bytes {
+            let limit = MAX_SCHEMA_BYTES >> 20;
+            return Err(format!("with its references, its canonical text is larger than {limit} MiB").into());
+        }
+        Ok(())
     }
 
     /// The schema's language.
     pub fn format(&self) -> Format {
-        match self.0 {
+        match self.parsed {
             Parsed::Avro(_) => Format::Avro,
             Parsed::Protobuf(_) => Format::Protobuf,
             Parsed::Json(_) => Format::Json,
@@ -123,30 +133,31 @@ impl Schema {
 
     /// The text that a registry stores, serves and compares. Parsing and printing it again changes nothing.
     pub fn canonical(&self) -> String {
-        each_format!(&self.0, schema => schema.canonical())
+        each_format!(&self.parsed, schema => schema.canonical())
     }
 
     /// Like [`Schema::canonical`], with everything sorted whose order has no meaning (`normalize=true`).
     pub fn normalized(&self) -> String {
-        each_format!(&self.0, schema => schema.normalized())
+        each_format!(&self.parsed, schema => schema.normalized())
     }
 
     /// An Avro schema with its references inlined (`format=resolved`); `None` for the other formats.
     pub fn resolved(&self) -> Option<String> {
-        if let Parsed::Avro(schema) = &self.0 { Some(schema.resolved()) } else { None }
+        if let Parsed::Avro(schema) = &self.parsed { Some(schema.resolved()) } else { None }
     }
 
     /// A Protobuf schema as a base64 `FileDescriptorProto` (`format=serialized`); `None` for the other formats.
     pub fn serialized(&self) -> Option<String> {
-        if let Parsed::Protobuf(schema) = &self.0 { Some(schema.serialized()) } else { None }
+        if let Parsed::Protobuf(schema) = &self.parsed { Some(schema.serialized()) } else { None }
     }
 
-    /// Checks that the bytes after the schema ID are exactly one value of this schema.
+    /// Checks that the bytes after the schema ID are exactly one value of this schema. The first call for a JSON
+    /// schema compiles it. A call needs up to 600 KiB of stack.
     ///
     /// # Errors
     /// They are not, or they exceed a limit.
     pub fn validate(&self, payload: &[u8]) -> Result<(), Error> {
-        Ok(each_format!(&self.0, schema => schema.validate(payload))?)
+        Ok(each_format!(&self.parsed, schema => schema.validate(payload))?)
     }
 
     /// Converts the bytes after the schema ID to compact JSON. Its integers are exact, and may exceed 2^53.
@@ -155,7 +166,7 @@ impl Schema {
     /// The payload does not match the schema, or exceeds a limit.
     pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
         check_size(payload.len())?;
-        Ok(each_format!(&self.0, schema => schema.decode(payload))?)
+        Ok(each_format!(&self.parsed, schema => schema.decode(payload))?)
     }
 
     /// Converts JSON to the bytes after the schema ID. It accepts the output of [`Schema::decode`].
@@ -166,7 +177,7 @@ impl Schema {
         check_size(text.len())?;
         let value = parse_json(text)?;
         check_shape(&value, 0, &mut Budget::new(MAX_INPUT_VALUES))?;
-        Ok(match &self.0 {
+        Ok(match &self.parsed {
             Parsed::Avro(schema) => schema.encode(&value),
             Parsed::Protobuf(schema) => schema.encode(value),
             // The text is sent, not the parsed value, so that long numbers keep all their digits.
@@ -181,7 +192,7 @@ impl Schema {
         new_is: NewIs,
         options: CompareOptions,
     ) -> Result<Vec<Incompatibility>, Error> {
-        Ok(match (&self.0, &writer.0) {
+        Ok(match (&self.parsed, &writer.parsed) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.compare(writer, new_is),
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.compare(writer, new_is),
             (Parsed::Json(reader), Parsed::Json(writer)) => reader.compare(writer, new_is, options),

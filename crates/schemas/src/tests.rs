@@ -1,6 +1,11 @@
-//! Helpers for the tests of all formats.
+//! Helpers for the tests of all formats, and the tests of what the formats share.
 
-use crate::{Format, Import, Schema};
+use ottla_base::random::Random;
+
+use crate::{
+    CompareOptions, Compatibility, Format, Import, MAX_REFERENCES, MAX_SCHEMA_BYTES, Schema, frame,
+    split_frame,
+};
 
 pub(crate) fn hex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
@@ -64,8 +69,109 @@ impl Mutator {
     }
 }
 
-/// Checks, for mutations of a schema, a payload and its JSON: nothing panics, all output is JSON, and whatever
-/// is encoded can be decoded. `SCHEMA_MUTATIONS` sets the number of seeds.
+/// Checks that parsing and printing again changes neither the canonical nor the normalized text.
+#[track_caller]
+pub(crate) fn assert_prints_stably(schema: &Schema, imports: &[Import]) {
+    let parse = |text: &str| {
+        Schema::parse(schema.format(), text, imports).unwrap_or_else(|why| panic!("{why}: {text}"))
+    };
+    let (canonical, normalized) = (schema.canonical(), schema.normalized());
+    assert_eq!(parse(&canonical).canonical(), canonical);
+    assert_eq!(parse(&canonical).normalized(), normalized);
+    assert_eq!(parse(&normalized).normalized(), normalized);
+}
+
+/// Returns the rules that are broken if `reader` reads the data of `writer`.
+pub(crate) fn broken_rules(reader: &Schema, writer: &Schema) -> Vec<&'static str> {
+    let check = |level: Compatibility, new, old| -> Vec<_> {
+        let found = level.check(new, old, CompareOptions::default()).unwrap();
+        for one in &found {
+            assert!(!one.rule.is_empty() && !one.path.is_empty() && !one.remedy.is_empty(), "{one}");
+            assert!(
+                !["{0}", "{1}", "{2}", "{reader}", "{writer}"].iter().any(|it| one.to_string().contains(it)),
+                "{one}"
+            );
+        }
+        found.iter().map(|one| one.rule).collect()
+    };
+    let rules = check(Compatibility::Backward, reader, writer);
+    assert_eq!(check(Compatibility::Forward, writer, reader), rules);
+    rules
+}
+
+/// The choices for one version of a generated schema. Versions with the same seeds differ in a few places.
+pub(crate) struct Choices(pub(crate) Random);
+
+impl Choices {
+    pub(crate) fn seed(parent: u64, step: usize) -> u64 {
+        Random::new(parent ^ step as u64).bits()
+    }
+
+    /// Whether this version deviates here.
+    pub(crate) fn deviates(&mut self) -> bool {
+        self.0.one_in(25)
+    }
+
+    pub(crate) fn pick(&mut self, seed: u64, step: usize, count: usize) -> usize {
+        if self.deviates() {
+            self.0.index(count)
+        } else {
+            Random::new(!Choices::seed(seed, step)).index(count)
+        }
+    }
+}
+
+#[test]
+fn each_level_checks_its_directions() {
+    let parse = |format, text| Schema::parse(format, text, &[]).unwrap();
+    let (int, long, json) =
+        (parse(Format::Avro, "\"int\""), parse(Format::Avro, "\"long\""), parse(Format::Json, "{}"));
+    let levels = [
+        ("NONE", true, true),
+        ("BACKWARD", true, false),
+        ("BACKWARD_TRANSITIVE", true, false),
+        ("FORWARD", false, true),
+        ("FORWARD_TRANSITIVE", false, true),
+        ("FULL", false, false),
+        ("FULL_TRANSITIVE", false, false),
+    ];
+    for (name, may_widen, may_narrow) in levels {
+        let level: Compatibility = name.to_lowercase().parse().unwrap();
+        let allows = |new, old| level.check(new, old, CompareOptions::default()).unwrap().is_empty();
+        assert_eq!(
+            (level.to_string(), level.is_transitive()),
+            (name.to_owned(), name.ends_with("TRANSITIVE"))
+        );
+        assert_eq!((allows(&long, &int), allows(&int, &long)), (may_widen, may_narrow), "{name}");
+        assert_eq!(allows(&json, &int), name == "NONE");
+    }
+    assert_fails("SIDEWAYS".parse::<Compatibility>(), "use one of NONE, BACKWARD");
+}
+
+#[test]
+fn a_frame_has_a_zero_byte_and_a_positive_id() {
+    assert_eq!(split_frame(&frame(258, b"x")), Some((258, &b"x"[..])));
+    for other in ["", "00000001", "0100000001", "0000000000000007", "00ffffffff"] {
+        assert_eq!(split_frame(&hex(other)), None);
+    }
+}
+
+#[test]
+fn size_and_references_are_limited() {
+    let large = Import::new("large", " ".repeat(MAX_SCHEMA_BYTES));
+    assert_fails(Schema::parse(Format::Json, "{}", &[large]), "larger than 4 MiB");
+    let growing = format!("{{\"examples\":[{}1]}}", "1e20,".repeat(100));
+    let almost = Import::new("almost", "{}".to_owned() + &" ".repeat(MAX_SCHEMA_BYTES - 1_000));
+    assert_fails(
+        Schema::parse(Format::Json, &growing, &[almost]).unwrap().check_new(),
+        "canonical text is larger",
+    );
+    let many = vec![Import::new("small", "{}"); MAX_REFERENCES + 1];
+    assert_fails(Schema::parse(Format::Json, "{}", &many), "more than 1000 references");
+}
+
+/// Checks, for mutations of a schema, a payload and its JSON: nothing panics, printing is stable, all output is JSON,
+/// and whatever is encoded is valid and can be decoded. `SCHEMA_MUTATIONS` sets the number of seeds.
 pub(crate) fn survives_mutations(
     format: Format,
     schema: &'static str,
@@ -81,8 +187,17 @@ pub(crate) fn survives_mutations(
             let mut mutator = Mutator(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
             let mutated = Schema::parse(format, &mutator.text(schema), &imports).ok();
             compiled += u64::from(mutated.is_some());
+            // Protobuf has tests of its own for printing and comparing.
+            if let Some(mutated) = mutated.as_ref().filter(|_| format != Format::Protobuf) {
+                assert_prints_stably(mutated, &imports);
+                let _ = (
+                    mutated.check_new(),
+                    Compatibility::Full.check(mutated, &original, CompareOptions::default()),
+                );
+            }
             for codec in mutated.iter().chain([&original]) {
                 for payload in [payload.clone(), mutator.bytes(&payload), mutator.bytes(&payload)] {
+                    let _ = codec.validate(&payload);
                     if let Ok(text) = codec.decode(&payload) {
                         assert!(serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok(), "seed {seed}");
                         decoded += 1;
@@ -90,6 +205,7 @@ pub(crate) fn survives_mutations(
                 }
                 if let Ok(payload) = codec.encode(&mutator.text(json)) {
                     assert_eq!(codec.decode(&payload).err(), None, "seed {seed}");
+                    assert_eq!(codec.validate(&payload).err(), None, "seed {seed}");
                     encoded += 1;
                 }
             }

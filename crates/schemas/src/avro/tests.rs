@@ -1,5 +1,9 @@
 //! Avro against bytes from another implementation, and against hostile schemas and records.
 
+mod compare;
+mod generated;
+mod text;
+
 use serde_json::json;
 
 use crate::Format::Avro;
@@ -113,11 +117,78 @@ fn hostile_schemas_hit_a_limit() {
             doubling = json!({"type": "record", "name": format!("T{level}"), "fields": fields});
         }
         assert_fails(codec(&doubling.to_string()).decode(&[]), "larger than 64 KiB");
-        assert_fails(codec(&doubling.to_string()).encode("{}"), "too many values");
+        assert_fails(codec(&doubling.to_string()).encode("{}"), "limit on the work");
 
         // Both branches fit at every level, until the last.
         let forks = codec(r#"{"type":"record","name":"F","fields":[{"name":"f","type":["F","F"]}]}"#);
-        assert_fails(forks.encode(&(r#"{"f":"#.repeat(60) + "1" + &"}".repeat(60))), "too many values");
+        assert_fails(forks.encode(&(r#"{"f":"#.repeat(60) + "1" + &"}".repeat(60))), "limit on the work");
+    });
+}
+
+#[test]
+fn validation_accepts_exactly_one_value() {
+    let (order, bytes) = (codec(ORDER), hex(BYTES));
+    assert_eq!(order.validate(&bytes), Ok(()));
+    for length in 0..bytes.len() {
+        assert_fails(order.validate(&bytes[..length]), "ends in the middle");
+    }
+    assert_fails(order.validate(&[&bytes[..], &[0]].concat()), "ends 1 bytes before");
+    let fails = |schema, bytes, why| assert_fails(codec(schema).validate(&hex(bytes)), why);
+    fails(r#""boolean""#, "02", "neither 0 nor 1 (at byte 1)");
+    fails(r#""int""#, "8080808010", "more than 32 bits");
+    fails(r#""long""#, "ffffffffffffffffff02", "more than 64 bits");
+    fails(r#""string""#, "02ff", "not UTF-8");
+    fails(r#""string""#, "01", "negative");
+    fails(r#"["null","int"]"#, "04", "union index");
+    fails(r#"{"type":"enum","name":"E","symbols":["A"]}"#, "01", "enum index");
+    fails(r#"{"type":"map","values":"null"}"#, "0202ff00", "not UTF-8");
+    fails(r#"{"type":"array","items":"int"}"#, "0302020400", "stated size");
+    assert_eq!(codec(r#"{"type":"array","items":"int"}"#).validate(&hex("03040204020600")), Ok(()));
+    assert_eq!(codec(r#""long""#).validate(&hex("ffffffffffffffffff01")), Ok(()));
+    assert_eq!(codec(r#""bytes""#).validate(b"without a length"), Ok(()));
+}
+
+#[test]
+fn validation_does_not_allocate() {
+    let (order, bytes) = (codec(ORDER), hex(BYTES));
+    assert_eq!(allocation_counter::measure(|| order.validate(&bytes).unwrap()).count_total, 0);
+}
+
+/// Returns a union of records, each of which has fields of the one before it.
+fn chain(length: usize, fields: &[&str], leaf: &str) -> String {
+    let record = |level: usize| {
+        let ty = level.checked_sub(1).map_or(leaf.to_owned(), |level| format!("T{level}"));
+        let fields: Vec<_> =
+            fields.iter().map(|name| format!(r#"{{"name":"{name}","type":"{ty}"}}"#)).collect();
+        format!(r#"{{"type":"record","name":"T{level}","fields":[{}]}}"#, fields.join(","))
+    };
+    format!("[{}]", (0..length).map(record).collect::<Vec<_>>().join(","))
+}
+
+#[test]
+fn validation_is_linear_and_has_none_of_the_limits_of_decoding() {
+    on_small_stack(|| {
+        let valid = |schema: &Schema, bytes: &[u8]| assert_eq!(schema.validate(bytes), Ok(()));
+        valid(&codec(r#"{"type":"array","items":"null"}"#), &hex("feffffffffffffff7f00"));
+        valid(&codec(LIST), &[&vec![2; 200_000][..], &[0]].concat());
+        valid(&codec(r#"{"type":"fixed","name":"F","size":8000000}"#), &vec![0; 8_000_000]);
+        let decimal = r#"["null",{"type":"bytes","logicalType":"decimal","precision":1}]"#;
+        valid(&codec(decimal), &[&hex("02900300")[..], &[1; 199]].concat());
+
+        let last = |text: String, top: &str| Schema::parse(Avro, top, &[Import::new("chain", text)]).unwrap();
+        // 2^60 values that take no bytes.
+        valid(&last(chain(60, &["a", "b"], "null"), r#""T59""#), &[]);
+        // 100,000 values of one byte, each inside 5,000 records.
+        let wrapped = last(chain(5_000, &["a"], "int"), r#"{"type":"array","items":"T4999"}"#);
+        valid(&wrapped, &[&hex("c09a0c")[..], &vec![0; 100_001]].concat());
+
+        let tree = r#"{"type":"record","name":"T","fields":[{"name":"l","type":["null","T"]},{"name":"n","type":"int"}]}"#;
+        let deep = |levels: usize| [vec![2; levels], vec![0; levels + 2]].concat();
+        valid(&codec(tree), &deep(50_000));
+        assert_fails(codec(tree).validate(&deep(100_001)), "more than 100,000 levels");
+        let endless = r#"{"type":"record","name":"A","fields":[{"name":"b","type":
+            {"type":"record","name":"B","fields":[{"name":"a","type":"A"}]}}]}"#;
+        assert_fails(codec(endless).validate(&[0; 100]), "ends in the middle");
     });
 }
 

@@ -1,0 +1,213 @@
+//! Parses an Avro schema. It refuses only what leaves the encoding undefined; `check` has the rules for new schemas.
+
+use std::collections::{HashMap, HashSet};
+
+use serde_json::{Map, Value};
+
+use super::logical::{Decimal, Time};
+use super::{Field, Notes, Schema, Type, qualified, split};
+use crate::json_text::without_comments;
+use crate::limits::MAX_NAME_BYTES;
+use crate::schema::{Import, parse_json};
+
+type Object = Map<String, Value>;
+
+/// The attributes that are not properties. Like Avro's own parser, this one drops them where they have no meaning.
+const OF_TYPES: [&str; 10] =
+    ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "size", "items", "values"];
+const OF_FIELDS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
+
+impl Schema {
+    pub(crate) fn parse(text: &str, imports: &[Import]) -> Result<Schema, String> {
+        let mut schema = Schema {
+            types: Vec::new(),
+            notes: Vec::new(),
+            names: HashMap::new(),
+            first_own: 0,
+            root: 0,
+            flaw: None,
+        };
+        for Import { name, text } in imports {
+            schema.add_text(text).map_err(|why| format!("in its reference {name}: {why}"))?;
+        }
+        (schema.first_own, schema.flaw) = (schema.types.len(), None);
+        schema.root = schema.add_text(text)?;
+        Ok(schema)
+    }
+
+    fn add_text(&mut self, text: &str) -> Result<usize, String> {
+        // Avro's Java parser allows comments.
+        let json = parse_json(text).or_else(|why| parse_json(&without_comments(text)).map_err(|_| why))?;
+        self.add_json(&json, "")
+    }
+
+    fn add(&mut self, ty: Type, notes: Notes) -> usize {
+        self.types.push(ty);
+        self.notes.push(notes);
+        self.types.len() - 1
+    }
+
+    fn add_json(&mut self, json: &Value, namespace: &str) -> Result<usize, String> {
+        match json {
+            Value::String(name) => self.by_name(name, &Map::new(), namespace),
+            Value::Array(branches) => {
+                let mut indexes = Vec::with_capacity(branches.len());
+                for branch in branches {
+                    indexes.push(self.add_json(branch, namespace)?);
+                }
+                if indexes.iter().any(|branch| matches!(self.types[*branch], Type::Union(_))) {
+                    return Err("a union directly contains another union".to_owned());
+                }
+                Ok(self.add(Type::Union(indexes), Notes::default()))
+            }
+            Value::Object(object) => match required(object, "type")? {
+                Value::String(kind) => self.complex(kind, object, namespace),
+                nested => {
+                    self.flaw.get_or_insert_with(|| {
+                        "the \"type\" of a type must be a string; remove the object around the inner type"
+                            .to_owned()
+                    });
+                    self.add_json(nested, namespace)
+                }
+            },
+            other => Err(format!("{other} is not a type")),
+        }
+    }
+
+    fn by_name(&mut self, name: &str, object: &Object, namespace: &str) -> Result<usize, String> {
+        let ty = match name {
+            "null" => Type::Null,
+            "boolean" => Type::Boolean,
+            "int" => Type::Int(Time::of_int(object)),
+            "long" => Type::Long(Time::of_long(object)),
+            "float" => Type::Float,
+            "double" => Type::Double,
+            "bytes" => Type::Bytes(Decimal::of(object)),
+            "string" => Type::String,
+            _ => {
+                let found = self.names.get(&qualified(name, namespace)).or_else(|| self.names.get(name));
+                return found.copied().ok_or_else(|| {
+                    format!(
+                        "the type {name} is not defined; define it before its first use, or add a reference"
+                    )
+                });
+            }
+        };
+        Ok(self.add(ty, properties(object, &OF_TYPES)))
+    }
+
+    fn complex(&mut self, kind: &str, object: &Object, namespace: &str) -> Result<usize, String> {
+        let ty = match kind {
+            "array" => Type::Array(self.add_json(required(object, "items")?, namespace)?),
+            "map" => Type::Map(self.add_json(required(object, "values")?, namespace)?),
+            "record" | "error" | "enum" | "fixed" => return self.define(kind, object, namespace),
+            name => return self.by_name(name, object, namespace),
+        };
+        Ok(self.add(ty, properties(object, &OF_TYPES)))
+    }
+
+    fn define(&mut self, kind: &str, object: &Object, namespace: &str) -> Result<usize, String> {
+        let written = name_of(object)?;
+        let namespace = object.get("namespace").and_then(Value::as_str).unwrap_or(namespace);
+        let (name, namespace) = (qualified(written, namespace), split(written, namespace).0);
+        if name.len() > MAX_NAME_BYTES {
+            return Err(format!("a type's name is longer than {MAX_NAME_BYTES} bytes"));
+        }
+        let mut notes = self.named_notes(object, &OF_TYPES, Some(namespace));
+        notes.is_error = kind == "error";
+        if kind == "enum" {
+            notes.properties.retain(|(key, _)| key != "default");
+            notes.choice = object.get("default").and_then(Value::as_str).map(str::to_owned);
+        }
+        // The name is defined before the fields, which may refer to it. Until they are known, the record counts as
+        // endless: a record that contains itself is either that, or takes at least one byte.
+        let index = self.types.len();
+        let endless = vec![index, index];
+        self.add(Type::Record { name: String::new(), fields: Vec::new(), layout: endless.clone() }, notes);
+        self.names.insert(name.clone(), index);
+        let list =
+            |key| required(object, key)?.as_array().ok_or_else(|| format!("\"{key}\" is not an array"));
+        self.types[index] = match kind {
+            "fixed" => {
+                let size = required(object, "size")?.as_u64().and_then(|size| usize::try_from(size).ok());
+                let size = size.ok_or_else(|| format!("the size of {name} is not a number of bytes"))?;
+                Type::Fixed { name, size, decimal: Decimal::of(object) }
+            }
+            "enum" => {
+                let symbols = list("symbols")?.iter().map(|symbol| symbol.as_str().map(str::to_owned));
+                let symbols = symbols.collect::<Option<_>>().ok_or("an enum symbol is not a string")?;
+                Type::Enum { name, symbols }
+            }
+            _ => {
+                let mut fields = Vec::new();
+                for field in list("fields")? {
+                    fields.push(self.field(field, namespace)?);
+                }
+                let layout: Vec<usize> = fields.iter().filter_map(|field| self.content(field.ty)).collect();
+                Type::Record { name, fields, layout: if layout == [index] { endless } else { layout } }
+            }
+        };
+        Ok(index)
+    }
+
+    /// Returns the innermost type with the same encoding, or `None` if that takes no bytes.
+    fn content(&self, mut ty: usize) -> Option<usize> {
+        while let Type::Record { layout, .. } = &self.types[ty]
+            && let [only] = layout[..]
+        {
+            ty = only;
+        }
+        Some(ty).filter(|ty| !self.types[*ty].is_empty())
+    }
+
+    fn field(&mut self, field: &Value, namespace: &str) -> Result<Field, String> {
+        let field = field.as_object().ok_or("a field is not an object")?;
+        let name = name_of(field)?.to_owned();
+        let ty = self.add_json(required(field, "type")?, namespace)?;
+        let mut notes = self.named_notes(field, &OF_FIELDS, None);
+        let order = field.get("order").and_then(Value::as_str).map(str::to_ascii_lowercase);
+        notes.choice = order.filter(|order| order != "ascending");
+        Ok(Field { name, ty, default: field.get("default").cloned(), notes })
+    }
+
+    /// `namespace` is that of a type; a field has none.
+    fn named_notes(&mut self, object: &Object, reserved: &[&str], namespace: Option<&str>) -> Notes {
+        let aliases = match object.get("aliases") {
+            None | Some(Value::Null) => &[][..],
+            Some(Value::Array(aliases)) if aliases.iter().all(Value::is_string) => aliases,
+            Some(_) => {
+                self.flaw.get_or_insert_with(|| {
+                    format!("the aliases of {} must be an array of strings", object["name"])
+                });
+                &[]
+            }
+        };
+        let aliases = aliases.iter().filter_map(Value::as_str).map(|alias| match alias.rsplit_once('.') {
+            Some((own, simple)) if Some(own) == namespace => simple,
+            _ => alias,
+        });
+        let mut seen = HashSet::new();
+        Notes {
+            doc: object.get("doc").and_then(Value::as_str).map(str::to_owned),
+            aliases: aliases.filter(|alias| seen.insert(*alias)).map(str::to_owned).collect(),
+            ..properties(object, reserved)
+        }
+    }
+}
+
+fn properties(object: &Object, reserved: &[&str]) -> Notes {
+    let own = object.iter().filter(|(key, _)| !reserved.contains(&key.as_str()));
+    Notes { properties: own.map(|(key, value)| (key.clone(), value.clone())).collect(), ..Notes::default() }
+}
+
+fn required<'a>(object: &'a Object, key: &str) -> Result<&'a Value, String> {
+    object.get(key).ok_or_else(|| match object.get("name").and_then(Value::as_str) {
+        Some(name) => format!("{name} has no \"{key}\""),
+        None => format!("a type or field has no \"{key}\""),
+    })
+}
+
+fn name_of(object: &Object) -> Result<&str, String> {
+    let name = required(object, "name")?.as_str().filter(|name| name.len() <= MAX_NAME_BYTES);
+    name.ok_or_else(|| format!("a name is not a string of at most {MAX_NAME_BYTES} bytes"))
+}
