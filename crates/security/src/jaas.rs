@@ -39,11 +39,11 @@ pub struct Entry {
 
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} [hidden]", self.module)
+        write!(f, "{} [hidden]", self.shown_module())
     }
 }
 
-/// A JAAS syntax error. The messages follow Kafka's.
+/// A JAAS syntax error. The messages follow Kafka's, but give a position where the text may be a piece of a password.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum JaasError {
     /// The login module is missing.
@@ -63,11 +63,13 @@ pub enum JaasError {
     /// More than one module.
     #[error("JAAS config property contains more than one login module, should be 1 module")]
     Modules,
-    /// A section is not of the form `NAME { ... };`.
+    /// A section is not of the form `NAME { ... };`. The string is the position.
     #[error("{0} is not a valid JAAS file section: write NAME {{ MODULE required ...; }};")]
     Section(String),
-    /// `${...}` refers to a system property that is not set.
-    #[error("unable to expand property {0}: set it with -D{0}=... in KAFKA_OPTS")]
+    /// `${...}` refers to a system property that is not set. The string is the position.
+    #[error(
+        "unable to expand a property in {0}: set the NAME of each ${{NAME}} with -DNAME=... in KAFKA_OPTS"
+    )]
     Property(String),
 }
 
@@ -87,16 +89,20 @@ impl File {
         let mut sections = Vec::new();
         let expands = property("policy.expandProperties").is_none_or(|value| value != "false");
         while let Some(token) = tokens.next() {
-            let Token::Word(name) = token else { return Err(JaasError::Section("This".to_owned())) };
-            let broken = || JaasError::Section(name.clone());
+            let section = tokens.clone();
+            let broken = || JaasError::Section(format!("the text from line {}", section.line(text)));
+            let Token::Word(name) = token else { return Err(broken()) };
             let Some(Token::Sign('{')) = tokens.next() else { return Err(broken()) };
             let mut entries: Vec<Entry> = Vec::new();
             loop {
                 match tokens.next() {
                     Some(Token::Word(module)) => {
+                        let start = tokens.clone();
+                        let unset =
+                            |_| JaasError::Property(format!("the entry from line {}", start.line(text)));
                         let mut entry = Entry::read(module, &mut tokens)?;
                         for (_, value) in entry.options.iter_mut().filter(|_| expands) {
-                            *value = expanded(value, property)?;
+                            *value = expanded(value, property).map_err(unset)?;
                         }
                         match entries.iter_mut().find(|earlier| earlier.module == entry.module) {
                             Some(earlier) => earlier.complete(entry.options),
@@ -161,7 +167,7 @@ pub fn expanded(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Resul
         out.push_str(before);
         match name {
             "/" => out.push('/'),
-            _ => out.push_str(&property(name).ok_or_else(|| JaasError::Property(name.to_owned()))?),
+            _ => out.push_str(&property(name).ok_or_else(|| JaasError::Property("a value".to_owned()))?),
         }
         rest = after;
     }
@@ -213,13 +219,24 @@ impl Entry {
             };
             let (Some(Token::Sign('=')), Some(Token::Word(value))) = (tokens.next(), tokens.next()) else {
                 // After a stray quote or space, the key is a piece of a password.
-                let is_known = KNOWN_OPTIONS.contains(&key.as_str()) || key.starts_with("user_");
-                return Err(JaasError::Value(if is_known { key } else { "[hidden]".to_owned() }));
+                let shown = match key.as_str() {
+                    known if KNOWN_OPTIONS.contains(&known) => known,
+                    user if user.starts_with("user_") => "user_[hidden]",
+                    _ => "[hidden]",
+                };
+                return Err(JaasError::Value(shown.to_owned()));
             };
             options.retain(|(known, _)| *known != key);
             options.push((key, value));
         }
         Ok(Entry { module, options })
+    }
+
+    /// Returns the module for a message: `[hidden]` unless it looks like a login module's class, as a secret may be in its place.
+    #[must_use]
+    pub fn shown_module(&self) -> &str {
+        let is_class = self.module.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'.');
+        if is_class && self.module.ends_with("LoginModule") { &self.module } else { "[hidden]" }
     }
 
     /// Adds those of `options` that this entry does not have.
@@ -260,9 +277,15 @@ enum Token {
     Sign(char),
 }
 
+#[derive(Clone)]
 struct Tokens<'a>(Peekable<Chars<'a>>);
 
 impl Tokens<'_> {
+    /// Returns the line of `text`, the whole input, in which the last token ended.
+    fn line(&self, text: &str) -> usize {
+        1 + text.matches('\n').count() - self.0.clone().filter(|c| *c == '\n').count()
+    }
+
     fn quoted(&mut self, quote: char) -> String {
         let mut out = String::new();
         while let Some(c) = self.0.next_if(|c| *c != '\n' && *c != '\r') {
@@ -389,7 +412,7 @@ mod tests {
             "one section counts"
         );
         assert!(file.entry(&["KafkaClient"], PLAIN_MODULE).is_none());
-        assert_eq!(File::parse(&text, &|_| None), Err(JaasError::Property("pass".into())));
+        assert_eq!(File::parse(&text, &|_| None), Err(JaasError::Property("the entry from line 3".into())));
         for broken in [
             "KafkaServer",
             "KafkaServer { };x",
@@ -398,6 +421,33 @@ mod tests {
             "A { a.B required;",
         ] {
             assert!(File::parse(broken, &property).is_err(), "{broken}");
+        }
+    }
+
+    #[test]
+    fn errors_quote_no_piece_of_a_password() {
+        for (options, position) in [
+            (r#"user_a="a${hush}b";"#, "the entry from line 2"),
+            (r#"user_a="a${file:hush}";"#, "the entry from line 2"),
+            ("\nuser_a=\"a\"; }; hush\";", "the text from line 3"),
+            (r#""user_a=hush";"#, "user_[hidden]"),
+            (r#"password="a" user_hush";"#, "user_[hidden]"),
+        ] {
+            let text = format!("KafkaServer {{\n{PLAIN_MODULE} required {options}\n}};\n");
+            let error = File::parse(&text, &|_| None).unwrap_err();
+            let shown = format!("{error} {error:?}");
+            assert!(shown.contains(position) && !shown.contains("hush"), "{shown}");
+        }
+        assert!(!expanded("${hush}", &|_| None).unwrap_err().to_string().contains("hush"));
+    }
+
+    #[test]
+    fn only_the_class_of_a_login_module_is_shown() {
+        assert_eq!(entry(";").unwrap().shown_module(), PLAIN_MODULE);
+        for module in ["hush", "hush.hush", "\"hush a.LoginModule\""] {
+            let entry = Entry::parse(&format!("{module} required;")).unwrap();
+            assert_eq!(entry.shown_module(), "[hidden]");
+            assert!(!format!("{entry:?}").contains("hush"));
         }
     }
 

@@ -325,7 +325,7 @@ impl ListenerConfig<'_> {
                 if entry.module != module {
                     return Err(self.invalid(
                         &key,
-                        format!("{} is not a login module for {name}; use {module}", entry.module),
+                        format!("{} is not a login module for {name}; use {module}", entry.shown_module()),
                     ));
                 }
                 if mechanism == Mechanism::Plain {

@@ -52,6 +52,16 @@ fn invalid_settings_are_rejected_with_their_key() {
 }
 
 #[test]
+fn a_secret_in_the_place_of_the_login_module_is_hidden() {
+    for mechanism in ["PLAIN", "SCRAM-SHA-256", "OAUTHBEARER", "GSSAPI"] {
+        let key = format!("listener.name.ext.{}.sasl.jaas.config", mechanism.to_lowercase());
+        let lines = format!("sasl.enabled.mechanisms={mechanism}\n{key}=\"hush\" required;\n");
+        let text = security("SASL_PLAINTEXT", &lines).err().expect("the configuration is rejected");
+        assert!(text.contains("[hidden] is not a login module") && !text.contains("hush"), "{text}");
+    }
+}
+
+#[test]
 fn secured_listeners_are_read() {
     let store = "ssl.keystore.location=$/java.p12\nssl.keystore.password=store-secret\n";
     let tls = security("SSL", store).unwrap().unwrap();

@@ -33,7 +33,8 @@ impl LoginOptions {
         user_id: u32,
     ) -> Result<LoginOptions> {
         if entry.module != KERBEROS_MODULE {
-            let why = format!("{} is not a login module for GSSAPI; use {KERBEROS_MODULE}", entry.module);
+            let why =
+                format!("{} is not a login module for GSSAPI; use {KERBEROS_MODULE}", entry.shown_module());
             return Err(KerberosError::invalid(why));
         }
         let properties = SystemProperties::read(variable);

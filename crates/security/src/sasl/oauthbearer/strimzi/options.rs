@@ -122,7 +122,9 @@ impl Options {
                 names.push(name);
             } else if !KNOWN.contains(&name) && !is_of_kafka {
                 // A misquoted secret can look like a name.
-                return Err(unknown("JAAS option", if name.contains('.') { name } else { "[hidden]" }));
+                let is_name =
+                    name.starts_with("oauth.") && name.bytes().all(|c| c.is_ascii_lowercase() || c == b'.');
+                return Err(unknown("JAAS option", if is_name { name } else { "[hidden]" }));
             }
         }
         if let Some(name) =
