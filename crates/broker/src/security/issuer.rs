@@ -18,6 +18,7 @@ use crate::start_error::StartError;
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const HANDLER: &str = "sasl.server.callback.handler.class";
+const UNSECURED_HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
 
 /// The verifier of OAUTHBEARER tokens.
 pub(crate) enum Bearer {
@@ -56,7 +57,44 @@ impl std::fmt::Debug for ForwardedToken {
 const STRIMZI_RULES: [&str; 3] =
     ["oauth.jwks.endpoint.uri", "oauth.introspection.endpoint.uri", "oauth.valid.issuer.uri"];
 
+/// Returns whether a setting, even a misspelled one, is of use only for validating signed tokens.
+fn is_for_validation(key: &str, value: &str) -> bool {
+    let key = key.to_lowercase();
+    let is_rule = ["jwks", "expected.issuer", "expected.audience"].iter().any(|word| key.contains(word));
+    let is_class =
+        ["OAuthBearerValidatorCallbackHandler", "BrokerJwtValidator"].iter().any(|it| value.contains(it));
+    (is_rule || is_class) && !key.starts_with("config.providers")
+}
+
 impl ListenerConfig<'_> {
+    /// Names a setting which shows that this listener, which has no JWKS URL, was meant to validate tokens.
+    ///
+    /// Every setting counts that does not belong to another OAUTHBEARER listener, since its prefix may be mistyped. If the
+    /// listener names the handler for unsigned tokens, only its own settings count, and it may clear those of the node.
+    fn sign_of_validation<'a>(&'a self, entry: Option<&Entry>) -> Option<&'a str> {
+        let settings = self.config.settings();
+        let prefix = |listener: &str| format!("listener.name.{}.", listener.to_lowercase());
+        let others = self.config.listeners.bound.iter().filter(|other| {
+            let mechanisms = ListenerConfig::of(self.config, other).text("sasl.enabled.mechanisms");
+            other.name != self.listener
+                && other.protocol.uses_sasl()
+                && mechanisms.is_some_and(|names| names.contains("OAUTHBEARER"))
+        });
+        let others: Vec<String> = others.map(|other| prefix(&other.name)).collect();
+        let handler = self.listener_value(&format!("oauthbearer.{HANDLER}"));
+        let is_deliberate = handler.is_some_and(|class| class.trim() == UNSECURED_HANDLER);
+        let own = prefix(self.listener);
+        let counts = |key: &str, value: &str| match is_deliberate {
+            true => key.starts_with(&own) && (!value.trim().is_empty() || settings.is_provided(key)),
+            false => !others.iter().any(|other| key.starts_with(other)),
+        };
+        let found =
+            settings.iter().find(|(key, it)| is_for_validation(key, &it.value) && counts(key, &it.value));
+        let mut options = entry.into_iter().flat_map(|entry| entry.options_with_prefix(""));
+        let has_option = options.any(|(name, _)| is_for_validation(name, ""));
+        found.map(|(key, _)| key).or(has_option.then_some("an option in its JAAS entry"))
+    }
+
     /// Builds the token verifier from the listener's settings. `entry` is its JAAS login module entry.
     pub(super) fn bearer(&self, entry: Option<&Entry>) -> Result<Bearer, StartError> {
         let text = |key: &str| self.oauthbearer_value(key).filter(|value| !value.is_empty());
@@ -84,6 +122,15 @@ impl ListenerConfig<'_> {
             if !handler.is_empty() && !handler.contains("Unsecured") {
                 let why = format!(
                     "{handler} verifies signatures and needs the issuer's keys: set this key to the URL of its JWKS"
+                );
+                return Err(self.invalid(URL, why));
+            }
+            if let Some(sign) = self.sign_of_validation(entry) {
+                let prefix = format!("listener.name.{}.oauthbearer", self.listener.to_lowercase());
+                let why = format!(
+                    "it is missing or empty, so the listener would accept unsigned tokens, although {sign} is for validating \
+                     signed ones: set {prefix}.{URL}, with the listener's name in lower case. To accept unsigned tokens in a \
+                     test, remove that setting, or write {prefix}.{HANDLER}={UNSECURED_HANDLER}"
                 );
                 return Err(self.invalid(URL, why));
             }

@@ -110,6 +110,61 @@ fn strimzis_handler_never_falls_back_to_unsigned_tokens() {
     assert!(text.contains("not an http"), "{text}");
 }
 
+/// Returns whether `EXT` accepts unsigned tokens, or the error of its validation. `OTHER` has OAUTHBEARER too.
+fn accepts_unsigned_tokens(lines: &str) -> Result<bool, String> {
+    let text = format!(
+        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\nlog.dirs=/none\n\
+         listeners=EXT://:9092,OTHER://:9095,PLAINTEXT://:9094,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\
+         listener.security.protocol.map=EXT:SASL_PLAINTEXT,OTHER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+         sasl.enabled.mechanisms=OAUTHBEARER\n{lines}\n"
+    );
+    let config = NodeConfig::load("test", text.as_bytes(), &[]).expect("a valid file").config;
+    let listener = config.listeners.bound.iter().find(|listener| listener.name == "EXT").unwrap();
+    ListenerSecurity::validate(&config, listener).map_err(|error| error.to_string())?;
+    Ok(matches!(SecurityConfig::of(&config, listener).unwrap().bearer(), Some(Bearer::Unsigned(_))))
+}
+
+const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const VALIDATOR: &str = "sasl.server.callback.handler.class=\
+                         org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+const UNSECURED: &str = "listener.name.ext.oauthbearer.sasl.server.callback.handler.class=\
+    org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+
+#[test]
+fn a_mistake_in_the_validation_of_tokens_does_not_enable_unsigned_ones() {
+    for lines in [
+        "sasl.oauthbearer.jwks.endpoint.uri=file:/keys".to_owned(),
+        "sasl.oauthbearer.expected.issuer=a".to_owned(),
+        "listener.name.ext.oauthbearer.sasl.oauthbearer.expected.audience=a".to_owned(),
+        format!("{JWKS_URL}="),
+        format!("listener.name.EXT.oauthbearer.{JWKS_URL}=file:/keys"),
+        format!("listener.name.sasl_ssl.{JWKS_URL}=file:/keys"),
+        format!("listener.name.plaintext.{JWKS_URL}=file:/keys"),
+        VALIDATOR.to_owned(),
+        format!("listener.name.ext.{VALIDATOR}"),
+        format!("listener.name.EXT.oauthbearer.{VALIDATOR}"),
+        format!("listener.name.ext.oauthbearer.sasl.jaas.config={OAUTHBEARER_MODULE} required jwksUrl=a;"),
+        format!("{UNSECURED}\nlistener.name.ext.sasl.oauthbearer.jwks.endpoint.uri=file:/keys"),
+    ] {
+        let text = accepts_unsigned_tokens(&lines).expect_err(&lines);
+        assert!(text.contains("listener EXT") && text.contains("would accept unsigned tokens"), "{text}");
+    }
+}
+
+#[test]
+fn an_unsecured_listener_works_beside_a_validated_one() {
+    let other =
+        format!("listener.name.other.{JWKS_URL}=file:/keys\nlistener.name.other.oauthbearer.{VALIDATOR}");
+    for lines in [
+        String::new(),
+        format!("{other}\nlistener.name.other.sasl.oauthbearer.expected.issuer=a"),
+        format!("{other}\nsasl.oauthbearer.expected.issuer=a\n{UNSECURED}"),
+        format!("{JWKS_URL}=file:/keys\nlistener.name.ext.{JWKS_URL}=\n{UNSECURED}"),
+    ] {
+        assert_eq!(accepts_unsigned_tokens(&lines), Ok(true), "{lines}");
+    }
+}
+
 #[test]
 fn a_crl_file_is_read_at_startup() {
     let text = security(
