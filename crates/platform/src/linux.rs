@@ -4,12 +4,14 @@ mod data;
 mod sync;
 
 use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::SocketAddr as UnixAddress;
 use std::path::Path;
 
@@ -238,6 +240,19 @@ pub fn processes_with_argument(argument: &str) -> Vec<ProcessInfo> {
         matches.then(|| ProcessInfo { pid, arguments, working_dir: fs::read_link(dir.join("cwd")).ok() })
     };
     process_dirs().filter(|(pid, _)| *pid != own).filter_map(inspect).collect()
+}
+
+/// Returns the environment variables with which a process started.
+///
+/// # Errors
+/// The process has ended, or belongs to another user.
+pub fn process_environment(pid: u32) -> io::Result<Vec<(OsString, OsString)>> {
+    let bytes = fs::read(format!("/proc/{pid}/environ"))?;
+    let variable = |entry: &[u8]| {
+        let mut parts = entry.splitn(2, |byte| *byte == b'=').map(|part| OsStr::from_bytes(part).to_owned());
+        parts.next().zip(parts.next())
+    };
+    Ok(bytes.split(|byte| *byte == 0).filter_map(variable).collect())
 }
 
 /// Lists all processes, each as its id and its directory in `/proc`.

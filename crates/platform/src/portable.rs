@@ -5,6 +5,7 @@
 mod data;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -254,6 +255,14 @@ pub fn processes_with_argument(argument: &str) -> Vec<ProcessInfo> {
         process.working_dir = fields.as_deref().and_then(|fields| lsof_field(fields, 'n')).map(PathBuf::from);
     }
     processes
+}
+
+/// Fails, because POSIX does not report the environment of another process.
+///
+/// # Errors
+/// Always [`io::ErrorKind::Unsupported`].
+pub fn process_environment(_pid: u32) -> io::Result<Vec<(OsString, OsString)>> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "this system does not report it"))
 }
 
 fn parse_processes(table: &str, argument: &str) -> Vec<ProcessInfo> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ottla_broker::{Node, StartError};
+use ottla_cli::args::server::override_argument;
 use ottla_cli::println;
 use ottla_config::node::OpsListener;
 use ottla_config::{HostPort, NodeConfig};
@@ -57,8 +58,10 @@ fn parse(args: &[OsString]) -> Result<Arguments, String> {
             // Kafka's options for the JVM's name and GC logging are accepted and ignored.
             "-name" => drop(rest.next()),
             "-loggc" => {}
-            "--override" => {
-                let pair = rest.next().map(|p| p.to_string_lossy().into_owned()).unwrap_or_default();
+            "--" => stray.extend(rest.by_ref().map(|word| word.to_string_lossy().into_owned())),
+            word if let Some(pair) =
+                override_argument(word, || Some(rest.next()?.to_string_lossy().into_owned())) =>
+            {
                 let (key, value) = pair
                     .split_once('=')
                     .ok_or_else(|| format!("--override '{pair}': expected property=value"))?;
@@ -286,5 +289,16 @@ mod tests {
         assert_eq!(message("a.properties stray words"), "Found non argument parameters: stray,words");
         assert_eq!(message("a.properties --no-such-flag"), "no-such-flag is not a recognized option");
         assert_eq!(message("a.properties --override node.id=2"), "");
+    }
+
+    #[test]
+    fn every_spelling_of_an_override_is_applied() {
+        let words = "a.properties --override a=1 --override=b=2 -override c=3 -override=d=4=5 --";
+        let words: Vec<std::ffi::OsString> = words.split(' ').map(Into::into).collect();
+        let expected = [("a", "1"), ("b", "2"), ("c", "3"), ("d", "4=5")];
+        assert_eq!(
+            super::parse(&words).unwrap().overrides,
+            expected.map(|(k, v)| (k.to_owned(), v.to_owned()))
+        );
     }
 }

@@ -5,11 +5,14 @@
 
 use std::ffi::OsString;
 use std::fmt;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+use ottla_cli::args::server::override_argument;
 use ottla_config::Properties;
+use ottla_security::jvm::JvmOptions;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Stop the Kafka servers on this machine.
@@ -62,8 +65,9 @@ pub fn run(args: &[OsString]) -> ExitCode {
 pub(crate) struct Server {
     pid: Pid,
     file: Option<PathBuf>,
-    /// The arguments before the main class.
-    pub(crate) jvm_options: Vec<String>,
+    working_dir: PathBuf,
+    /// The program and its arguments before the main class.
+    launcher: Vec<String>,
     pub(crate) overrides: Vec<(String, String)>,
     /// The configuration file with the command-line overrides, if the file is still readable.
     config: Option<Properties>,
@@ -83,6 +87,22 @@ impl fmt::Display for Server {
 }
 
 impl Server {
+    pub(crate) fn environment(&self) -> io::Result<Vec<(OsString, OsString)>> {
+        ottla_platform::process_environment(self.pid.as_raw_nonzero().get().cast_unsigned())
+    }
+
+    /// Returns the JVM options that apply to it. `variable` returns its environment variables.
+    pub(crate) fn jvm_options(&self, variable: &dyn Fn(&str) -> Option<String>) -> JvmOptions {
+        match self.runs("ottla") {
+            true => JvmOptions::of_scripts(variable, &self.working_dir),
+            false => JvmOptions::of_process(&self.launcher, variable, &self.working_dir),
+        }
+    }
+
+    fn runs(&self, program: &str) -> bool {
+        self.launcher.first().is_some_and(|path| Path::new(path).ends_with(program))
+    }
+
     fn node_id(&self) -> Option<i32> {
         self.config.as_ref()?.get("node.id")?.trim().parse().ok()
     }
@@ -95,12 +115,14 @@ impl Server {
     }
 }
 
-/// Finds the server that was started with this configuration file.
+/// Finds the server that was started with this configuration file. A wrapper such as `sudo` has the same arguments, but
+/// another environment.
 pub(crate) fn server_of(file: &Path) -> Option<Server> {
     let file = file.canonicalize().ok()?;
     servers()
         .into_iter()
-        .find(|server| server.file.as_ref().is_some_and(|it| it.canonicalize().is_ok_and(|it| it == file)))
+        .filter(|server| server.file.as_ref().is_some_and(|it| it.canonicalize().is_ok_and(|it| it == file)))
+        .max_by_key(|server| server.runs("java") || server.runs("ottla"))
 }
 
 /// Finds every process with the argument `kafka.Kafka`, including Apache Kafka's.
@@ -116,11 +138,12 @@ fn servers() -> Vec<Server> {
         let mut rest = words[at + 1..].iter();
         while let Some(word) = rest.next() {
             match word.as_str() {
-                "--override" => {
-                    overrides.extend(
-                        rest.next().and_then(|kv| kv.split_once('=')).map(|(k, v)| (k.into(), v.into())),
-                    );
+                word if let Some(pair) = override_argument(word, || rest.next().cloned()) => {
+                    // To Apache Kafka, a key alone has an empty value.
+                    let (key, value) = pair.split_once('=').unwrap_or((&pair, ""));
+                    overrides.push((key.trim().to_owned(), value.to_owned()));
                 }
+                "-name" => drop(rest.next()),
                 word if word.is_empty() || word.starts_with('-') => {}
                 word => file = file.or_else(|| Some(base.join(word))),
             }
@@ -130,7 +153,14 @@ fn servers() -> Vec<Server> {
         if let Some(config) = &mut config {
             overrides.iter().for_each(|(key, value): &(String, String)| config.push(key, value));
         }
-        servers.push(Server { pid, file, jvm_options: words[..at].to_vec(), overrides, config });
+        servers.push(Server {
+            pid,
+            file,
+            working_dir: base,
+            launcher: words[..at].to_vec(),
+            overrides,
+            config,
+        });
     }
     servers
 }

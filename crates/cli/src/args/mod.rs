@@ -12,4 +12,5 @@ pub mod jopt;
 mod lines;
 pub mod nearest;
 mod removed;
+pub mod server;
 pub mod shared;

@@ -2,16 +2,16 @@
 //! Ottla.
 
 mod jvm;
+mod process;
 pub(super) mod running;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_cli::config_file;
-use ottla_cli::runtime::elsewhere;
 use ottla_config::key::{Key, Support};
 use ottla_config::keys::{listener_base, node_key};
-use ottla_config::{NodeConfig, Problem, older};
+use ottla_config::{NodeConfig, Problem, Properties, older};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
 use ottla_metadata::features::FeatureSet;
@@ -19,7 +19,6 @@ use ottla_metadata::image::{ConfigResource, Image};
 use ottla_metadata::{Delta, MetadataVersion, decode_supported};
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::{format, survey};
-use ottla_security::tls::check_jvm_revocation;
 
 use super::{Findings, Severity};
 use crate::native::{StartCheck, tier};
@@ -40,12 +39,10 @@ pub(super) fn check(file: &Path, start_check: Option<StartCheck>) -> Result<Find
     let mut findings = Findings::default();
     let running = server_stop::server_of(file);
     let overrides = running.as_ref().map_or(&[][..], |server| &server.overrides);
-    if !overrides.is_empty() {
-        let keys: Vec<String> = overrides.iter().map(|(key, _)| key.clone()).collect();
-        findings.warn(format_args!(
-            "start Ottla with the same --override options as the running node: {}",
-            abbreviate(&keys)
-        ));
+    // Loading the configuration reports a file that cannot be read or parsed.
+    let written = std::fs::read(file).ok().and_then(|bytes| Properties::parse(&shown, &bytes).ok());
+    if let Some(written) = &written {
+        process::check_overrides(&mut findings, written, overrides);
     }
     let mut loaded = match config_file::read(file, overrides).map_err(|error| error.to_string())? {
         Ok(loaded) => loaded,
@@ -58,14 +55,6 @@ pub(super) fn check(file: &Path, start_check: Option<StartCheck>) -> Result<Find
         loaded.unserved.extend(tier::store_problem(&loaded.config));
     }
     check_config_file(&mut findings, &shown, &loaded.unserved, &loaded.warnings);
-    if let Some(server) = &running {
-        jvm::check(&mut findings, &server.jvm_options, &elsewhere::system_properties());
-        if let Err(error) =
-            check_jvm_revocation(&server.jvm_options.join(" "), loaded.config.checks_revocation())
-        {
-            findings.block(format_args!("the running node: {error}"));
-        }
-    }
     if loaded
         .config
         .settings()
@@ -78,7 +67,15 @@ pub(super) fn check(file: &Path, start_check: Option<StartCheck>) -> Result<Find
         super::tier::test_store(&mut findings, &loaded.config)?;
     }
     let image = directories(&mut findings, &loaded.config);
-    let effective = image.map(|image| stored_settings(&mut findings, &loaded.config, &image));
+    let effective = image.as_ref().map(|image| stored_settings(&mut findings, &loaded.config, image));
+    let mut values: BTreeMap<&str, &str> = BTreeMap::new();
+    values.extend(written.iter().flat_map(Properties::entries).map(|entry| (&*entry.key, &*entry.value)));
+    values.extend(overrides.iter().map(|(key, value)| (&**key, &**value)));
+    let resources = [ConfigResource::cluster(), ConfigResource::broker(loaded.config.node_id)];
+    let dynamic = resources.iter().filter_map(|resource| image.as_ref()?.configs.of(resource));
+    let dynamic = dynamic.flat_map(|values| values.values()).map(String::as_str);
+    let values: Vec<&str> = values.into_values().chain(dynamic).collect();
+    process::check(&mut findings, running.as_ref(), &loaded.config, &values);
     // The validation of the start would repeat the errors above in other words.
     if findings.count(Severity::Blocking) == 0 {
         match start_check {
@@ -395,6 +392,66 @@ mod tests {
             assert!(text.contains(word), "{word}:\n{text}");
         }
         assert_eq!(std::fs::read_dir(file.with_file_name("data")).unwrap().count(), before);
+    }
+
+    /// Checks `file` while a shell stands in for the JVM. Returns the blocking findings.
+    #[cfg(target_os = "linux")]
+    fn beside_a_node(file: &Path, options: &[&str], variables: &[(&str, &str)], rest: &[&str]) -> String {
+        use std::io::Read as _;
+        use std::process::{Command, Stdio};
+
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo; read line", "java"]).args(options).arg("kafka.Kafka").arg(file).args(rest);
+        command.envs(variables.iter().copied()).current_dir(file.parent().unwrap());
+        let mut node = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        node.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        let mut lines = check(file, None).unwrap().lines(false);
+        drop(node.stdin.take());
+        node.wait().unwrap();
+        lines.retain(|line| line.starts_with("error"));
+        lines.join("\n")
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn what_only_the_running_node_has_blocks() {
+        const REVOCATION: &str = "-Dcom.sun.net.ssl.checkRevocation=true";
+        const RETENTION: &str = "log.retention.ms=-1";
+        let (dir, file) = formatted("");
+        if ottla_platform::IS_PORTABLE {
+            // `ps` reports no environment, and does not separate the arguments of a shell.
+            return;
+        }
+        let add =
+            |lines: &str| std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + lines).unwrap();
+        assert_eq!(beside_a_node(&file, &["-Xmx1G"], &[("UNRELATED", "1")], &[]), "");
+        let spellings: [&[&str]; 3] =
+            [&["--override", RETENTION], &["--override=log.retention.ms=-1"], &["-override", RETENTION]];
+        for rest in spellings {
+            assert!(beside_a_node(&file, &[], &[], rest).contains("lose them: log.retention.ms"), "{rest:?}");
+        }
+        add("log.retention.ms=-1\n");
+        assert_eq!(beside_a_node(&file, &[], &[], spellings[1]), "");
+        assert_eq!(beside_a_node(&file, &[REVOCATION], &[], &[]), "", "the node verifies no certificate");
+        add("listeners=PLAINTEXT://localhost:9092,SSL://localhost:9094,CONTROLLER://localhost:9093\n");
+        add(
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT\nssl.client.auth=required\n",
+        );
+        for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"] {
+            assert!(beside_a_node(&file, &[], &[(name, REVOCATION)], &[]).contains("revoked"), "{name}");
+        }
+        std::fs::write(dir.path().join("options"), REVOCATION).unwrap();
+        assert!(beside_a_node(&file, &["@options"], &[], &[]).contains("revoked"));
+        add(
+            "config.providers=e\nconfig.providers.e.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+             broker.rack=${e:RACK_OF_THE_NODE}\n",
+        );
+        let text = beside_a_node(&file, &[], &[("RACK_OF_THE_NODE", "hush")], &[]);
+        assert!(text.contains("RACK_OF_THE_NODE differs") && !text.contains("hush"), "{text}");
+        let stopped = check(&file, None).unwrap().lines(false).join("\n");
+        assert!(
+            stopped.contains("RACK_OF_THE_NODE, which is not set") && stopped.contains("no running node")
+        );
     }
 
     #[cfg(feature = "tiered-storage")]

@@ -2,8 +2,13 @@
 //!
 //! Deployments of Apache Kafka name their JAAS file, trust store and HTTP proxy this way.
 
+mod options;
+
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
+
+pub use options::JvmOptions;
 
 /// The variables that hold JVM options, in the order in which a JVM started by Kafka's scripts applies them.
 const VARIABLES: [&str; 10] = [
@@ -30,21 +35,11 @@ impl fmt::Debug for SystemProperties {
 }
 
 impl SystemProperties {
-    /// Reads the properties from the environment variables that `variable` returns. The last definition of a name wins.
+    /// Reads the properties from the environment variables that `variable` returns, and from the files of options that
+    /// they name. The last definition of a name wins.
     #[must_use]
     pub fn read(variable: &dyn Fn(&str) -> Option<String>) -> SystemProperties {
-        let mut properties = BTreeMap::new();
-        for name in VARIABLES {
-            let Some(options) = variable(name) else { continue };
-            // The JVM honours quotes in its own variables. Kafka's scripts split the others at white space only.
-            for word in words(&options, name.contains("JAVA")) {
-                if let Some(definition) = word.strip_prefix("-D") {
-                    let (name, value) = definition.split_once('=').unwrap_or((definition, ""));
-                    properties.insert(name.to_owned(), value.to_owned());
-                }
-            }
-        }
-        SystemProperties(properties)
+        JvmOptions::of_scripts(variable, Path::new("")).properties()
     }
 
     /// The value of a property; empty for `-Dname` without a value.
@@ -54,7 +49,7 @@ impl SystemProperties {
     }
 
     /// The names of all properties.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
