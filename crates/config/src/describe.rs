@@ -18,7 +18,7 @@ use crate::keys::{
 use crate::node::{NodeConfig, OpsListener};
 use crate::older::{self, Inherited};
 use crate::problem::Problem;
-use crate::settings::{Origin, Settings};
+use crate::settings::Origin;
 use crate::topic::{Overrides, default_value};
 
 /// The key of the node's operations port.
@@ -219,7 +219,8 @@ impl BrokerConfigs {
     /// start from the result, so that one stored invalid value does not block changes to other keys.
     #[must_use]
     pub fn applicable(values: &Overrides, per_broker: bool) -> Overrides {
-        dynamic::applicable(&Settings::default(), values, per_broker, &mut Vec::new()).values
+        let level = (dynamic::Level::unresolved(values), Vec::new());
+        dynamic::without_invalid(level, per_broker, &mut Vec::new()).values
     }
 
     /// Validates `after` as the new per-broker (`per_broker`) or cluster-wide level.

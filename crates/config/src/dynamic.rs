@@ -76,16 +76,24 @@ pub(crate) fn applicable(
     per_broker: bool,
     problems: &mut Vec<Problem>,
 ) -> Level {
+    without_invalid(Level::of(file, values), per_broker, problems)
+}
+
+/// Removes the entries that could not be resolved or are invalid, and reports them in `problems`.
+pub(crate) fn without_invalid(
+    (mut out, errors): (Level, Vec<(String, String)>),
+    per_broker: bool,
+    problems: &mut Vec<Problem>,
+) -> Level {
     let level = if per_broker { "broker" } else { "default cluster" };
     let ignored = |name: &String, why: String| Problem {
         place: Some("dynamic configuration".to_owned()),
         key: Some(name.clone()),
         ..Problem::new(format!("{name} in the dynamic {level} configuration is ignored: {why}"))
     };
-    let (mut out, errors) = Level::of(file, values);
     for (name, error) in errors {
         out.values.remove(&name);
-        problems.push(ignored(&name, error.to_string()));
+        problems.push(ignored(&name, error));
     }
     let Level { values, provided } = &mut out;
     values.retain(|name, value| {

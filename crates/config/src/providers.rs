@@ -3,6 +3,7 @@
 //! Strimzi's providers. The caller supplies the I/O through [`ProviderEnvironment`].
 
 mod kubernetes;
+pub(crate) mod unresolved;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -178,6 +179,21 @@ pub struct Reference<'a> {
     key: &'a str,
 }
 
+/// The result of resolving a value.
+pub(crate) struct Replaced<'a> {
+    /// The new value, or `None` if no reference was resolved.
+    pub(crate) value: Option<String>,
+    /// The references that stay as written.
+    unresolved: Vec<Reference<'a>>,
+}
+
+impl Replaced<'_> {
+    /// The result for a value that no provider sees.
+    pub(crate) fn nothing(value: &str) -> Replaced<'_> {
+        Replaced { value: None, unresolved: references(value) }
+    }
+}
+
 /// Every reference in `value`, in order.
 #[must_use]
 pub fn references(value: &str) -> Vec<Reference<'_>> {
@@ -246,7 +262,16 @@ impl Providers {
         value: &str,
         outside: &dyn ProviderEnvironment,
     ) -> Result<Option<String>, ProviderError> {
-        self.substitute(value, &kubernetes::WithoutKubernetes(outside)).map_err(|error| match error {
+        self.replace_locally(value, outside).map(|replaced| replaced.value)
+    }
+
+    /// Like [`Self::resolve`], and also returns the unresolved references.
+    pub(crate) fn replace_locally<'a>(
+        &self,
+        value: &'a str,
+        outside: &dyn ProviderEnvironment,
+    ) -> Result<Replaced<'a>, ProviderError> {
+        self.replace(value, &kubernetes::WithoutKubernetes(outside)).map_err(|error| match error {
             ResolveError::Provider(error) => error,
             ResolveError::Secret { path, why } => ProviderError::File { path: format!("secret:{path}"), why },
             ResolveError::ConfigMap { path, why } => {
@@ -265,19 +290,31 @@ impl Providers {
         value: &str,
         outside: &dyn ProviderEnvironment,
     ) -> Result<Option<String>, ResolveError> {
+        self.replace(value, outside).map(|replaced| replaced.value)
+    }
+
+    /// Like [`Self::substitute`], and also returns the unresolved references.
+    pub(crate) fn replace<'a>(
+        &self,
+        value: &'a str,
+        outside: &dyn ProviderEnvironment,
+    ) -> Result<Replaced<'a>, ResolveError> {
         let (mut out, mut rest, mut changed) = (String::new(), value, false);
+        let mut unresolved = Vec::new();
         for reference in references(value) {
-            let Some(provider) = self.0.iter().find(|provider| provider.name == reference.provider) else {
+            let provider = self.0.iter().find(|provider| provider.name == reference.provider);
+            let found = provider.map(|provider| provider.value(reference.path, reference.key, outside));
+            let Some(found) = found.transpose()?.flatten() else {
+                unresolved.push(reference);
                 continue;
             };
-            let Some(found) = provider.value(reference.path, reference.key, outside)? else { continue };
             let (before, after) = rest.split_once(reference.text).unwrap_or((rest, ""));
             out.push_str(before);
             out.push_str(&found);
             (rest, changed) = (after, true);
         }
         out.push_str(rest);
-        Ok(changed.then_some(out))
+        Ok(Replaced { value: changed.then_some(out), unresolved })
     }
 }
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::providers::{ProviderError, Providers};
+use crate::providers::unresolved::is_named;
+use crate::providers::{Providers, Replaced};
 use crate::settings::Settings;
 use crate::topic::Overrides;
 
@@ -16,22 +17,37 @@ pub(crate) struct Level {
 }
 
 impl Level {
-    /// Resolves `values` with the providers declared in `file`. If a reference cannot be resolved, the value
-    /// stays as written and the error is returned.
-    pub(crate) fn of(file: &Settings, values: &Overrides) -> (Level, Vec<(String, ProviderError)>) {
-        let mut level = Level { values: values.clone(), provided: BTreeSet::new() };
-        let mut errors = Vec::new();
-        let Some(outside) = &file.provider_access.0 else { return (level, errors) };
+    /// Returns the level with its references as written.
+    pub(crate) fn unresolved(values: &Overrides) -> Level {
+        Level { values: values.clone(), provided: BTreeSet::new() }
+    }
+
+    /// Resolves `values` with the providers declared in `file`. If a provider fails, or a secret keeps a reference, the
+    /// value stays as written and the reason is returned.
+    pub(crate) fn of(file: &Settings, values: &Overrides) -> (Level, Vec<(String, String)>) {
+        let (mut level, mut errors) = (Level::unresolved(values), Vec::new());
+        let outside = file.provider_access.0.as_deref();
         // The provider declarations were validated at startup.
-        let Ok(providers) = Providers::declared(|key| file.raw(key)) else { return (level, errors) };
+        let providers =
+            outside.and_then(|_| Providers::declared(|key| file.raw(key)).ok()).unwrap_or_default();
+        let is_named = |name: &str| {
+            is_named(name, |key| file.raw(key)) || is_named(name, |key| values.get(key).map(String::as_str))
+        };
         for (key, value) in values {
-            match providers.resolve(value, &**outside) {
+            let replaced = match outside {
+                Some(outside) => providers.replace_locally(value, outside).map_err(|error| error.to_string()),
+                None => Ok(Replaced::nothing(value)),
+            };
+            let resolved = replaced.and_then(|replaced| {
+                providers.unusable_secret((key, value), &replaced, is_named).map_or(Ok(replaced.value), Err)
+            });
+            match resolved {
                 Ok(None) => {}
                 Ok(Some(resolved)) => {
                     level.values.insert(key.clone(), resolved);
                     level.provided.insert(key.clone());
                 }
-                Err(error) => errors.push((key.clone(), error)),
+                Err(why) => errors.push((key.clone(), why)),
             }
         }
         (level, errors)

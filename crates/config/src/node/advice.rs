@@ -9,15 +9,13 @@ use crate::keys::{
 };
 use crate::problem::Problem;
 use crate::providers;
+use crate::providers::unresolved::{SECRET_WORDS, USUAL_NAMES, holds_secret};
 use crate::settings::{Origin, Settings};
 use crate::spelling::{self, unmeant_directory};
 use crate::value::{java_trim, split_list};
 
 /// The Java class name of the authorizer that enforces ACLs.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-
-/// Substrings that suggest that a key holds a secret.
-const SECRET_WORDS: [&str; 5] = ["credential", "jaas", "pass", "pw", "secret"];
 
 /// Keys of internal topics that are created only on first use. Every stock properties file sets them.
 const QUIET_PREFIXES: [&str; 2] = ["transaction.state.log.", "share.coordinator.state.topic."];
@@ -240,18 +238,19 @@ provides durability at a lower cost",
     out
 }
 
-/// Warns about config provider references that were not resolved.
+/// Warns about config provider references that were not resolved. In a secret they are errors.
 fn unresolved_references(settings: &Settings, out: &mut Vec<Problem>) {
-    const USUAL: [&str; 3] = ["file", "dir", "env"];
     let declared = settings.raw("config.providers").map(split_list).unwrap_or_default();
-    for (key, setting) in settings.iter().filter(|(key, _)| !settings.is_provided(key)) {
+    for (key, setting) in settings.iter().filter(|(key, _)| !settings.is_provided(key) && !holds_secret(key))
+    {
         for reference in providers::references(&setting.value) {
-            let (text, provider) = (reference.text, reference.provider);
+            let text = if settings.is_hidden(key) { "a reference" } else { reference.text };
+            let provider = reference.provider;
             if declared.iter().any(|known| known == provider) {
                 let message =
                     format!("{key}: {text} is left unresolved: the provider {provider} has no value for it");
                 out.push(settings.problem(key, message));
-            } else if USUAL.contains(&provider) {
+            } else if USUAL_NAMES.contains(&provider) {
                 let message =
                     format!("{key}: {text} is left unresolved: config.providers does not name {provider}");
                 let class = match provider {

@@ -10,7 +10,8 @@ use crate::dynamic::{self, Level};
 use crate::key::Kind;
 use crate::problem::{Problem, Problems};
 use crate::properties::Properties;
-use crate::providers::{ProviderAccess, ProviderEnvironment, Providers};
+use crate::providers::unresolved::is_named;
+use crate::providers::{ProviderAccess, ProviderEnvironment, Providers, Replaced};
 use crate::settings::{Origin, Settings};
 use crate::topic::Overrides;
 use crate::{keys::node_key, spelling};
@@ -25,8 +26,8 @@ pub struct Loaded {
     pub config: NodeConfig,
     /// Warnings to print at startup, in file order.
     pub warnings: Vec<Problem>,
-    /// Values that need an unsupported feature, such as a Java plug-in class. Tools that only read the file
-    /// may continue; a server must print these and exit.
+    /// Values that need an unsupported feature, such as a Java plug-in class, and secrets with an unresolved
+    /// config provider reference. Tools that only read the file may continue; a server must print these and exit.
     pub unserved: Vec<Problem>,
 }
 
@@ -68,18 +69,19 @@ impl NodeConfig {
         login: &dyn Fn(&Settings) -> Vec<(String, String)>,
     ) -> Result<Loaded, Problems> {
         Self::load_with(file, bytes, (environment, overrides), |settings| {
-            provide(settings, outside)?;
+            let mut unresolved = provide(settings, outside)?;
             for (key, value) in login(settings) {
                 if !settings.is_set(&key) {
                     settings.set(&key, &value, Origin::Environment);
+                    unresolved.extend(literal_secret(settings, &key));
                 }
             }
-            Ok(())
+            Ok(unresolved)
         })
     }
 
     /// Like [`Self::load`], with `environment` taking precedence over the file but not over `overrides`. Its
-    /// keys come from [`environment_key`].
+    /// keys come from [`environment_key`]. Neither resolves references, so a secret with one is an error.
     ///
     /// # Errors
     /// Every error found, each with its location.
@@ -89,14 +91,22 @@ impl NodeConfig {
         environment: &[(String, String)],
         overrides: &[(String, String)],
     ) -> Result<Loaded, Problems> {
-        Self::load_with(file, bytes, (environment, overrides), |_| Ok(()))
+        Self::load_with(file, bytes, (environment, overrides), |settings| {
+            let unresolved = settings.iter().find_map(|(key, _)| literal_secret(settings, key));
+            unresolved.map_or(Ok(Vec::new()), |problem| {
+                Err(Box::new(
+                    problem.next("write the secret itself, or load the file with NodeConfig::load_from"),
+                ))
+            })
+        })
     }
 
+    /// `complete` resolves and adds values, and returns the errors of unresolved secrets.
     fn load_with(
         file: &str,
         bytes: &[u8],
         (environment, overrides): (&Pairs, &Pairs),
-        complete: impl FnOnce(&mut Settings) -> Result<(), Box<Problem>>,
+        complete: impl FnOnce(&mut Settings) -> Result<Vec<Problem>, Box<Problem>>,
     ) -> Result<Loaded, Problems> {
         let properties = Properties::parse(file, bytes).map_err(|error| Problems {
             errors: vec![Problem {
@@ -124,9 +134,10 @@ impl NodeConfig {
                 settings.set(key.trim(), value, place.clone());
             }
         }
-        if let Err(problem) = complete(&mut settings) {
-            return Err(Problems { errors: vec![*problem], warnings });
-        }
+        let unresolved = match complete(&mut settings) {
+            Ok(unresolved) => unresolved,
+            Err(problem) => return Err(Problems { errors: vec![*problem], warnings }),
+        };
         if legacy::is_zookeeper_era(&settings) {
             return Err(Problems { errors: vec![zookeeper_era(file)], warnings });
         }
@@ -140,7 +151,7 @@ impl NodeConfig {
                 warnings.extend(known(Ok(&config)));
                 warnings.extend(advice::whole(&config));
                 in_file_order(&mut warnings);
-                let unserved = advice::unserved(&config);
+                let unserved = [unresolved, advice::unserved(&config)].concat();
                 Ok(Loaded { config, warnings, unserved })
             }
             Err(mut errors) => {
@@ -199,24 +210,39 @@ impl NodeConfig {
     }
 }
 
-/// Resolves references with the declared config providers.
-fn provide(settings: &mut Settings, outside: &dyn ProviderEnvironment) -> Result<(), Box<Problem>> {
+/// Resolves references with the declared config providers. Returns the errors of unresolved secrets.
+fn provide(settings: &mut Settings, outside: &dyn ProviderEnvironment) -> Result<Vec<Problem>, Box<Problem>> {
     const PROVIDERS: &str = "config.providers";
     let providers = Providers::declared(|key| settings.raw(key))
         .map_err(|error| Box::new(settings.problem(PROVIDERS, error.to_string())))?;
-    if providers.is_empty() {
-        return Ok(());
-    }
-    let mut found = Vec::new();
+    let (mut found, mut unresolved) = (Vec::new(), Vec::new());
     for (key, setting) in settings.iter().filter(|(key, _)| !key.starts_with(PROVIDERS)) {
-        match providers.substitute(&setting.value, outside) {
-            Ok(None) => {}
-            Ok(Some(value)) => found.push((key.to_owned(), value)),
-            Err(error) => return Err(Box::new(settings.problem(key, format!("{key}: {error}")))),
-        }
+        let replaced = providers
+            .replace(&setting.value, outside)
+            .map_err(|error| Box::new(settings.problem(key, format!("{key}: {error}"))))?;
+        unresolved.extend(unresolved_secret(settings, key, &providers, &replaced));
+        found.extend(replaced.value.map(|value| (key.to_owned(), value)));
     }
     found.into_iter().for_each(|(key, value)| settings.provide(&key, value));
-    Ok(())
+    Ok(unresolved)
+}
+
+/// Returns the error of a secret that has a reference, although no provider resolves it.
+fn literal_secret(settings: &Settings, key: &str) -> Option<Problem> {
+    unresolved_secret(settings, key, &Providers::default(), &Replaced::nothing(settings.raw(key)?))
+}
+
+fn unresolved_secret(
+    settings: &Settings,
+    key: &str,
+    providers: &Providers,
+    replaced: &Replaced<'_>,
+) -> Option<Problem> {
+    let is_named = |name: &str| is_named(name, |key| settings.raw(key));
+    let why = providers.unusable_secret((key, settings.raw(key)?), replaced, is_named)?;
+    let next = "declare the provider in config.providers and supply its variable or file; if the text is the password \
+                itself, let a provider supply it";
+    Some(settings.problem(key, format!("{key}: {why}")).next(next))
 }
 
 /// Clamps dynamic assignment intervals to the node's bounds, which may have changed since the intervals were

@@ -10,6 +10,7 @@ mod jvm;
 mod keys_doc;
 mod plug_ins;
 mod policy;
+mod references;
 mod status_doc;
 mod table_vs_jar;
 mod tiered_config;
