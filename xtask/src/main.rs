@@ -36,7 +36,7 @@ usage: cargo xtask COMMAND
   chaos [--seed N] [--minutes M] [--faults N] [--program FILE] [--only KIND,...] [--spare-acks1] [--acks 1]
         [--unclean] [--self-test]
                       run real nodes under kills, partitions, power loss and disk faults
-  compat SUITE        compare with Apache Kafka: wire, clients, disk, config, mixed, tools, librdkafka, franz-go
+  compat SUITE        compare with Apache Kafka: wire, clients, disk, config, mixed, tools, librdkafka, franz-go, registry
   fuzz [--seconds N] [TARGET ...]
                       run libFuzzer on the parsers of untrusted input
   docs --check [GUIDE]

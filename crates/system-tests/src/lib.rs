@@ -20,6 +20,7 @@ mod librdkafka;
 mod peers;
 mod ports;
 mod programs;
+mod registry;
 mod results;
 mod retry;
 mod server;

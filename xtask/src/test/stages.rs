@@ -129,7 +129,7 @@ pub const STAGES: &[Stage] = {
         system("tutorials", Long, &["it --set tutorials"]),
         system("console-pages", Long, &["it --set console-pages"]),
         system("tools", Long, &["compat tools"]).needs(JAVA),
-        system("clients", Long, &["compat clients"]),
+        system("clients", Long, &["compat clients", "compat registry"]),
         system("franz-go", Long, &["compat franz-go"]).needs(&[Need::NewerGo]),
         compute("mutants", Long, sim::mutants),
         compute("reproducible", Long, dist::reproducible::check),

@@ -14,7 +14,7 @@ use crate::cluster::rig::load::{Work, percentile};
 use crate::cluster::rig::threads;
 use crate::server::cpu_seconds;
 
-/// The command line options of the parts `paired`, `growth` and `tiered`.
+/// The command line options of the parts `paired`, `growth`, `tiered` and `registry`.
 #[derive(Default)]
 pub struct Options {
     pub seconds: Option<Duration>,

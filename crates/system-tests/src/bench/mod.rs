@@ -11,6 +11,7 @@ mod growth;
 mod load;
 mod method;
 mod paired;
+mod registry;
 mod report;
 mod scale;
 mod security;
@@ -39,14 +40,14 @@ usage: cargo xtask bench [--quick] [--only PART] [--against apache|ottla] [--pro
 
   --quick          smoke test with a tenth of the records and partitions; results are not representative
   --only PART      run one part: start, load, floor, partitions, cluster, compaction, security, share, groups (or its
-                   halves group-joins and group-kills) or tools; paired, growth, tiered and scale run only with
-                   this option
+                   halves group-joins and group-kills) or tools; paired, growth, tiered, registry and scale run
+                   only with this option
   --program FILE   measure this ottla binary instead of building one
   --write          write the results to docs/results/tables.md
 
-with --only paired, growth or tiered:
+with --only paired, growth, tiered or registry:
   --rows NAME,...  run these rows; an unknown name lists all
-  --runs N         the runs of each side (5 for paired, otherwise 3)
+  --runs N         the runs of each side (5 for paired and registry, otherwise 3)
 
 with --only paired:
   --seconds S      the length of a run (10)
@@ -54,7 +55,7 @@ with --only paired:
   --baseline FILE  also compare with this ottla binary; with --against ottla, only with it
 ";
 
-const PARTS: [&str; 14] = [
+const PARTS: [&str; 15] = [
     "start",
     "load",
     "floor",
@@ -69,6 +70,7 @@ const PARTS: [&str; 14] = [
     "paired",
     "growth",
     "tiered",
+    "registry",
 ];
 
 /// The workload size.
@@ -125,14 +127,14 @@ pub fn run(words: &[&str]) -> Result<()> {
         "--write cannot be combined with --quick, whose results are not representative"
     );
     let (is_paired, has_rows) =
-        (only == Some("paired"), matches!(only, Some("paired" | "growth" | "tiered")));
+        (only == Some("paired"), matches!(only, Some("paired" | "growth" | "tiered" | "registry")));
     ensure!(
         is_paired || (options.seconds.is_none() && options.warm.is_none() && options.baseline.is_none()),
         "--seconds, --warm and --baseline need --only paired"
     );
     ensure!(
         has_rows || (options.runs.is_none() && options.rows.is_empty()),
-        "--runs and --rows need --only paired, growth or tiered"
+        "--runs and --rows need --only paired, growth, tiered or registry"
     );
     ensure!(
         systems.len() == 2 || only != Some("tiered"),
@@ -141,13 +143,14 @@ pub fn run(words: &[&str]) -> Result<()> {
     if has_rows {
         ensure!(
             systems.contains(&System::Ottla),
-            "paired and growth always measure Ottla; omit --against apache"
+            "paired, growth and registry always measure Ottla; omit --against apache"
         );
         server::build()?;
         let mut report = Report::default();
         match only {
             Some("tiered") => tiered::measure(&load_tools(scale)?, &options, &mut report.paired)?,
             Some("paired") => paired::measure(&load_tools(scale)?, &systems, &options, &mut report.paired)?,
+            Some("registry") => registry::measure(&options, &mut report.paired)?,
             _ => growth::measure(&options, &mut report.paired)?,
         }
         println!();

@@ -6,6 +6,7 @@ pub mod disk;
 pub mod franz_go;
 pub mod librdkafka;
 pub mod mixed;
+pub mod registry;
 pub mod tools;
 pub mod wire;
 
@@ -32,6 +33,7 @@ usage: cargo xtask compat TEST
   older [RELEASE ...] [--roles combined|separate] [--kerberos] [--seed N] [--order ID,...]
         [--against apache|ottla] [--program FILE]
                                    move clusters of Apache Kafka 3.3 to 4.2 to Ottla and back under load
+  registry [--program FILE]        compare the schema registry with Apicurio's, and take over the topics of others
   tools [TOOL ...] [--only WORD]   compare Apache Kafka's and Ottla's command-line tools on both servers
 ";
 
@@ -100,6 +102,8 @@ pub fn run(words: &[&str]) -> Result<()> {
             tools::run(&choice)
         }
         ["config"] => config::run(),
+        ["registry"] => registry::run(),
+        ["registry", "--program", file] => server::take_program(file).and_then(|()| registry::run()),
         ["mixed"] => mixed::run(None, None),
         ["mixed", group] => mixed::run(Some(group), None),
         ["mixed", group, word] => mixed::run(Some(group), Some(word)),

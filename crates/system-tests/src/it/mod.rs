@@ -31,6 +31,7 @@ mod ops;
 mod packages;
 mod quotas;
 mod recovery;
+mod registry;
 mod registry_security;
 mod released;
 mod revocation;
@@ -121,6 +122,9 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("registry-security", registry_security::run, &[]),
     group("kerberos", kerberos::run, kerberos::NEEDS),
     group("consumer-groups", consumer_groups::run, consumer_groups::NEEDS),
+    group("registry", registry::run, registry::NEEDS),
+    group("registry-faults", registry::faults, &[]),
+    group("registry-clients", registry::clients, registry::CLIENTS_NEED),
     group("share-groups", share_groups::run, share_groups::NEEDS),
     group("fixtures", fixtures::run, fixtures::NEEDS),
     group("streams-groups", streams_groups::run, streams_groups::NEEDS),
@@ -188,7 +192,7 @@ const SETS: &[(&str, &[&str])] = &[
             "batches",
         ],
     ),
-    ("features", &["as-root", "grpc", "compaction", "security", "consumer-groups"]),
+    ("features", &["as-root", "grpc", "compaction", "security", "consumer-groups", "registry"]),
     (
         "clusters",
         &[
@@ -211,6 +215,8 @@ const SETS: &[(&str, &[&str])] = &[
             "compaction-clients",
             "compaction-programs",
             "compaction-registry",
+            "registry-faults",
+            "registry-clients",
             "quotas",
             "opa",
             "logins",

@@ -108,6 +108,11 @@ pub fn strimzi_oauth_jars() -> Result<Jars> {
     fetch("oauth/pom.xml", "strimzi-oauth", &[])
 }
 
+/// Installs Confluent's Java client for the schema registry, as Flink bundles it.
+pub fn registry_client_jars() -> Result<Jars> {
+    fetch("registry/java/pom.xml", "registry-client", &[])
+}
+
 /// Installs Kafka's `LogCompactionTester` from the last release that has it.
 pub fn tester() -> Result<Jars> {
     fetch("compacted/tester.xml", "tester", &[])

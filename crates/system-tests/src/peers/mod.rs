@@ -1,6 +1,7 @@
 //! `cargo xtask peers`: installs and runs Apache Kafka, the reference implementation. Its jars come from
 //! Maven and are not committed.
 
+mod apicurio;
 mod class_archive;
 mod install;
 mod node;
@@ -11,9 +12,11 @@ use std::process::Command;
 
 use anyhow::{Result, bail};
 
+pub use apicurio::apicurio;
 pub use install::{
-    Jars, ReleaseOverride, VERSION, client_jars, install, install_release, newer, program_jars, registry,
-    server_jars, streams_jars, streams_jars_of, strimzi_oauth_jars, tester, tiered_plugin,
+    Jars, ReleaseOverride, VERSION, client_jars, install, install_release, newer, program_jars,
+    registry_client_jars, server_jars, streams_jars, streams_jars_of, strimzi_oauth_jars, tester,
+    tiered_plugin,
 };
 pub use tool::{HEAP_OF_SERVER, class, java, quick_java, quick_tool, server, tool};
 

@@ -56,7 +56,8 @@ impl Template {
         Ok(Template::encode(Batch { attributes: LZ4, ..Batch::of(encoder.finish()?, count) }))
     }
 
-    fn encode(batch: Batch) -> Arc<Template> {
+    /// Makes a template of any batch.
+    pub fn encode(batch: Batch) -> Arc<Template> {
         let records = batch.count as u64;
         let bytes = Batch { producer: (0, 0, 0), ..batch }.bytes();
         let shift = |value: u32| if value & 1 == 1 { (value >> 1) ^ POLYNOMIAL } else { value >> 1 };

@@ -7,7 +7,6 @@
 //! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -15,7 +14,7 @@ use serde_json::{Value, json};
 use super::{TIMEOUT, ask, quick, stays_below};
 use crate::it::{Background, LIMIT, compaction};
 use crate::machine::Need;
-use crate::peers;
+pub use crate::peers::apicurio;
 use crate::process;
 use crate::retry::retry;
 use crate::server::{Server, Site, System, free_ports};
@@ -112,18 +111,6 @@ fn compacted_beyond(site: &Site, before: i64) -> Result<i64> {
         Ok(())
     })?;
     Ok(found)
-}
-
-/// Returns the command that runs Apicurio Registry on this port. By default it stores everything in memory.
-pub fn apicurio(port: u16) -> Result<Command> {
-    let release = peers::registry()?;
-    let mut java = Command::new(release.java());
-    java.args(["-Xmx512M", "-jar"]).arg(release.dir.join("quarkus-run.jar"));
-    java.env("QUARKUS_HTTP_HOST", "localhost").env("QUARKUS_HTTP_PORT", port.to_string());
-    for what in ["GROUP", "ARTIFACT", "ARTIFACT_VERSION"] {
-        java.env(format!("APICURIO_REST_DELETION_{what}_ENABLED"), "true");
-    }
-    Ok(java)
 }
 
 /// Waits until the registry serves Confluent's API, and returns the URL of that API.
