@@ -20,7 +20,7 @@ pub(crate) enum Alarm {
     OfflineLog,
     /// A partition directory has been set aside. The subject is its path.
     StrayLog,
-    /// A stored setting cannot be read. The subject is the topic.
+    /// A stored setting cannot be read. The subject is the topic, or `listener NAME`.
     InvalidSetting,
     /// A checkpoint file was lost. The subject is its path.
     LostCheckpoint,

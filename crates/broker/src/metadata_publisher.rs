@@ -98,6 +98,9 @@ impl BrokerMetadataPublisher {
             self.apply_roles(&image, roles.partitions);
             self.reconfigure(&delta, &image, has_new_defaults);
         } else if is_registered || self.logs.controller.is_initial_load_complete(&image) {
+            self.config.set_complete();
+            let alarms = &self.logs.replicas.brokers().alarms;
+            self.secured.iter().for_each(|listener| listener.establish(&self.config, alarms));
             self.logs.replicas.begin();
             self.apply_roles(
                 &image,
@@ -262,7 +265,7 @@ impl BrokerMetadataPublisher {
     /// Applies changed dynamic broker configs.
     fn reconfigure_broker(&self, image: &Arc<Image>) {
         let (config, replicas) = (self.config.apply(image), &self.logs.replicas);
-        stores::renew(&self.config, &self.secured);
+        stores::renew(&self.config, &self.secured, &replicas.brokers().alarms);
         self.admission.configure(connections::Limits::of(&config, self.config.file()));
         for dir in replicas.dirs() {
             dir.cordon(&config.dirs.cordoned);

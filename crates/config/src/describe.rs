@@ -119,6 +119,10 @@ pub struct BrokerConfigs {
     current: NodeConfig,
     /// The stored dynamic settings that `current` lacks.
     ignored: std::collections::BTreeSet<String>,
+    /// Those of `ignored` that are allowed at their level.
+    unapplied: std::collections::BTreeSet<String>,
+    /// `cluster` and `broker` with their references resolved.
+    resolved: [dynamic::Level; 2],
     inherited: Inherited,
 }
 
@@ -132,6 +136,8 @@ impl BrokerConfigs {
             cluster: Overrides::new(),
             broker: Overrides::new(),
             ignored: Default::default(),
+            unapplied: Default::default(),
+            resolved: Default::default(),
             inherited: Inherited::default(),
         }
     }
@@ -144,14 +150,16 @@ impl BrokerConfigs {
     }
 
     /// Replaces the dynamic levels with the values from the metadata. Entries that cannot be applied are
-    /// skipped and returned for logging.
+    /// skipped and returned for logging. An unchanged entry whose reference can no longer be resolved keeps its value.
     pub fn set_dynamic(&mut self, cluster: &Overrides, broker: &Overrides) -> Vec<Problem> {
         self.inherited.segment_bytes = older::small_default_segment_bytes(cluster, broker);
         let (cluster, broker) =
             (&older::without_small_segments(cluster), &older::without_small_segments(broker));
         let mut problems = Vec::new();
-        let mut over = dynamic::applicable(self.file.settings(), cluster, false, &mut problems);
-        let mut own = dynamic::applicable(self.file.settings(), broker, true, &mut problems);
+        let (file, [last_over, last_own]) = (self.file.settings(), &self.resolved);
+        let mut over =
+            dynamic::applicable_after((&self.cluster, last_over), file, cluster, false, &mut problems);
+        let mut own = dynamic::applicable_after((&self.broker, last_own), file, broker, true, &mut problems);
         // Keep the values as written, so that DescribeConfigs shows a provider reference and not the secret
         // it resolves to.
         let set = |values: &Overrides, applied: &Overrides| -> Overrides {
@@ -162,7 +170,7 @@ impl BrokerConfigs {
             let errors = match self.file.overlaid(&over, &own, &mut problems) {
                 Ok(current) => {
                     (self.cluster, self.broker) = (set(cluster, &over.values), set(broker, &own.values));
-                    self.current = current;
+                    (self.current, self.resolved) = (current, [over, own]);
                     break;
                 }
                 Err(errors) => errors,
@@ -186,7 +194,15 @@ impl BrokerConfigs {
                 };
             }
         }
+        let is_allowed = |name: &&String| dynamic::level_error(name, broker.contains_key(*name)).is_none();
+        self.unapplied = self.ignored.iter().filter(is_allowed).cloned().collect();
         problems
+    }
+
+    /// Returns the keys of the stored dynamic settings that should be in force and are not, so that
+    /// [`Self::current`] has another value for them.
+    pub fn unapplied(&self) -> impl Iterator<Item = &str> {
+        self.unapplied.iter().map(String::as_str)
     }
 
     /// Returns the rules of a topic whose `overrides` come from the metadata, and a description of each setting that cannot

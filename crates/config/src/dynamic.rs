@@ -50,7 +50,7 @@ pub fn update_mode(name: &str) -> Update {
 }
 
 /// Returns the error message if `name` cannot be set at this level.
-fn level_error(name: &str, per_broker: bool) -> Option<&'static str> {
+pub(crate) fn level_error(name: &str, per_broker: bool) -> Option<&'static str> {
     if update_mode(name) == Update::ReadOnly {
         return Some("Cannot update these configs dynamically");
     }
@@ -79,18 +79,48 @@ pub(crate) fn applicable(
     without_invalid(Level::of(file, values), per_broker, problems)
 }
 
+/// Like [`applicable`], but an entry that can no longer be resolved keeps its value in `last`, the level that is in
+/// force, if it is still `written` the same. Otherwise a lost file would bring back the value that it replaced.
+pub(crate) fn applicable_after(
+    (written, last): (&Overrides, &Level),
+    file: &Settings,
+    values: &Overrides,
+    per_broker: bool,
+    problems: &mut Vec<Problem>,
+) -> Level {
+    let (mut level, mut errors) = Level::of(file, values);
+    errors.retain(|(name, why)| {
+        let Some(value) = last.values.get(name).filter(|_| written.get(name) == values.get(name)) else {
+            return true;
+        };
+        level.values.insert(name.clone(), value.clone());
+        level.provided.insert(name.clone());
+        problems.push(problem(
+            name,
+            per_broker,
+            &format!("keeps its last value until the node restarts: {why}"),
+        ));
+        false
+    });
+    without_invalid((level, errors), per_broker, problems)
+}
+
+fn problem(name: &str, per_broker: bool, what: &str) -> Problem {
+    let level = if per_broker { "broker" } else { "default cluster" };
+    Problem {
+        place: Some("dynamic configuration".to_owned()),
+        key: Some(name.to_owned()),
+        ..Problem::new(format!("{name} in the dynamic {level} configuration {what}"))
+    }
+}
+
 /// Removes the entries that could not be resolved or are invalid, and reports them in `problems`.
 pub(crate) fn without_invalid(
     (mut out, errors): (Level, Vec<(String, String)>),
     per_broker: bool,
     problems: &mut Vec<Problem>,
 ) -> Level {
-    let level = if per_broker { "broker" } else { "default cluster" };
-    let ignored = |name: &String, why: String| Problem {
-        place: Some("dynamic configuration".to_owned()),
-        key: Some(name.clone()),
-        ..Problem::new(format!("{name} in the dynamic {level} configuration is ignored: {why}"))
-    };
+    let ignored = |name: &str, why: String| problem(name, per_broker, &format!("is ignored: {why}"));
     for (name, error) in errors {
         out.values.remove(&name);
         problems.push(ignored(&name, error));

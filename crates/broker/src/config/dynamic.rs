@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
-use ottla_config::NodeConfig;
 use ottla_config::describe::BrokerConfigs;
+use ottla_config::{NodeConfig, Overrides, Problem};
 use ottla_metadata::Image;
 use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::ConfigResource;
@@ -17,6 +17,8 @@ use crate::config::connections::OutboundSecurity;
 /// The static, cluster-wide and per-broker configuration levels, and the effective configuration.
 pub(crate) struct DynamicConfig {
     file: NodeConfig,
+    /// Locked before `levels`.
+    stored: Mutex<Stored>,
     levels: Mutex<BrokerConfigs>,
     current: ArcSwap<NodeConfig>,
     /// `unstable.api.versions.enable`, cached because every request checks it.
@@ -25,12 +27,31 @@ pub(crate) struct DynamicConfig {
     outbound: OutboundSecurity,
 }
 
+/// The dynamic values in the metadata.
+#[derive(Default)]
+struct Stored {
+    cluster: Overrides,
+    own: Overrides,
+    unapplied: Vec<(String, String)>,
+    is_complete: bool,
+}
+
+/// A consistent view of the effective configuration and the stored settings.
+pub(crate) struct StoredConfig {
+    pub(crate) config: Arc<NodeConfig>,
+    /// The keys of the stored settings that `config` lacks, each with the reason.
+    pub(crate) unapplied: Vec<(String, String)>,
+    /// False while the node replays old metadata at startup.
+    pub(crate) is_complete: bool,
+}
+
 impl DynamicConfig {
     pub(crate) fn new(file: NodeConfig, outbound: OutboundSecurity) -> DynamicConfig {
         DynamicConfig {
             outbound,
             unstable_api_versions: file.settings().boolean("unstable.api.versions.enable"),
             offer: FeatureSet::of(file.settings().boolean("unstable.feature.versions.enable")),
+            stored: Mutex::default(),
             levels: Mutex::new(BrokerConfigs::new(file.clone())),
             current: ArcSwap::from_pointee(file.clone()),
             file,
@@ -86,15 +107,58 @@ impl DynamicConfig {
     /// configuration.
     pub(crate) fn apply(&self, image: &Image) -> Arc<NodeConfig> {
         let values = |resource| image.configs.of(&resource).map(|v| (**v).clone()).unwrap_or_default();
-        let cluster = values(ConfigResource::cluster());
-        let own = values(ConfigResource::broker(self.node_id()));
-        let mut levels = self.levels.lock();
-        for problem in levels.set_dynamic(&cluster, &own) {
-            warn!("ignoring a dynamic broker configuration: {problem}");
+        self.set(values(ConfigResource::cluster()), values(ConfigResource::broker(self.node_id())))
+    }
+
+    /// Like [`DynamicConfig::apply`], for the values of the two levels.
+    pub(crate) fn set(&self, cluster: Overrides, own: Overrides) -> Arc<NodeConfig> {
+        let mut stored = self.stored.lock();
+        (stored.cluster, stored.own) = (cluster, own);
+        for problem in self.resolve(&mut stored) {
+            warn!("failed to apply a dynamic broker configuration: {problem}");
         }
-        let config = Arc::new(levels.current().clone());
+        self.current()
+    }
+
+    /// Resolves the stored values again, in case a file has been restored.
+    pub(crate) fn retry(&self) {
+        let mut stored = self.stored.lock();
+        if !stored.unapplied.is_empty() {
+            self.resolve(&mut stored);
+        }
+    }
+
+    fn resolve(&self, stored: &mut Stored) -> Vec<Problem> {
+        let mut levels = self.levels.lock();
+        let problems = levels.set_dynamic(&stored.cluster, &stored.own);
+        let why = |name: &str| match problems.iter().rfind(|problem| problem.key.as_deref() == Some(name)) {
+            Some(problem) => problem.message.clone(),
+            None => {
+                format!("{name} is ignored, because the dynamic settings conflict with the properties file")
+            }
+        };
+        stored.unapplied = levels.unapplied().map(|name| (name.to_owned(), why(name))).collect();
         // Store under the lock, so that the latest update wins.
-        self.current.store(config.clone());
-        config
+        self.current.store(Arc::new(levels.current().clone()));
+        problems
+    }
+
+    /// Records that the configs of the initial metadata load have been applied.
+    pub(crate) fn set_complete(&self) {
+        self.stored.lock().is_complete = true;
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.stored.lock().is_complete
+    }
+
+    /// Returns the effective configuration together with what it lacks.
+    pub(crate) fn stored(&self) -> StoredConfig {
+        let stored = self.stored.lock();
+        StoredConfig {
+            config: self.current(),
+            unapplied: stored.unapplied.clone(),
+            is_complete: stored.is_complete,
+        }
     }
 }

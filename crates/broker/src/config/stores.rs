@@ -10,6 +10,8 @@ use tracing::info;
 
 use super::connections;
 use super::dynamic::DynamicConfig;
+use crate::alarms::Alarms;
+use crate::partition::ReplicaManager;
 use crate::security::{ListenerSecurity, key_stores, revocation};
 
 /// How often the files are checked for changes.
@@ -20,9 +22,9 @@ const RETRY_PERIODS: u32 = 12;
 type Listeners = [Arc<ListenerSecurity>];
 
 /// Reloads the stores of the listeners and of connections to other nodes. Returns whether all of them were accepted.
-pub(crate) fn renew(config: &DynamicConfig, secured: &Listeners) -> bool {
+pub(crate) fn renew(config: &DynamicConfig, secured: &Listeners, alarms: &Alarms) -> bool {
     let now = config.current();
-    let failures = secured.iter().filter(|listener| !listener.renew(&now)).count();
+    let failures = secured.iter().filter(|listener| !listener.renew(config, alarms)).count();
     config.outbound().renew(&now) && failures == 0
 }
 
@@ -34,18 +36,23 @@ fn written(config: &NodeConfig, secured: &Listeners) -> Vec<StoreFileVersions> {
 }
 
 /// Reloads the stores once their files have changed and then stayed the same for one period. CRLs are reloaded at
-/// once, even if the stores cannot be.
-pub(crate) async fn watch(config: Arc<DynamicConfig>, secured: Vec<Arc<ListenerSecurity>>) {
+/// once, even if the stores cannot be. A listener that lacks its stored settings tries to load them in every period.
+pub(crate) async fn watch(replicas: Arc<ReplicaManager>, secured: Vec<Arc<ListenerSecurity>>) {
+    let (config, alarms) = (replicas.dynamic_config(), &replicas.brokers().alarms);
     let mut used = written(&config.current(), &secured);
     let mut seen = used.clone();
     let mut retry_in = None;
-    while !used.is_empty() {
+    while !used.is_empty() || !secured.is_empty() {
         tokio::time::sleep(PERIOD).await;
         revocation::reload().await;
+        for listener in secured.iter().filter(|listener| listener.has_alarm()) {
+            config.retry();
+            listener.renew(config, alarms);
+        }
         let now = written(&config.current(), &secured);
         retry_in = retry_in.map(|periods: u32| periods.saturating_sub(1));
         if now == seen && (now != used || retry_in == Some(0)) {
-            let is_renewed = renew(&config, &secured);
+            let is_renewed = renew(config, &secured, alarms);
             if is_renewed {
                 info!("key stores have changed and were reloaded");
             }

@@ -87,27 +87,46 @@ struct AddedListener {
 async fn follow_config(services: Arc<Services>, accept_loop: AcceptLoop) {
     let (mut changes, mut added) = (services.metadata.changes(), Vec::<AddedListener>::new());
     let mut applied: Option<Arc<NodeConfig>> = None;
+    let alarms = &services.replicas.brokers().alarms;
+    let close_stale_connections = |security: &ListenerSecurity| {
+        if security.take_stale_connections() {
+            accept_loop.threads.lock().close_listener(&security.listener.name);
+        }
+    };
     loop {
+        services.secured.iter().for_each(|security| close_stale_connections(security));
+        // Read first, so that a listener is never established with an older configuration.
+        let is_complete = services.config.is_complete();
         let config = services.config.current();
         if !applied.replace(config.clone()).is_some_and(|before| Arc::ptr_eq(&before, &config)) {
             accept_loop.threads.lock().resize();
             let wanted: Vec<_> = listen::added(services.config.file(), &config).collect();
             let removed: Vec<_> = added.extract_if(.., |it| !wanted.contains(&&it.listener)).collect();
-            for AddedListener { listener, tasks, .. } in removed {
+            for AddedListener { listener, security, tasks } in removed {
                 for task in tasks {
                     task.abort();
                     // The port is free only once the task is gone.
                     let _ = task.await;
                 }
                 accept_loop.threads.lock().close_listener(&listener.name);
+                security.inspect(|security| security.clear_alarm(alarms));
                 info!("[SocketServer] closed listener {listener}");
             }
-            added.iter().flat_map(|it| &it.security).for_each(|security| _ = security.renew(&config));
+            added
+                .iter()
+                .flat_map(|it| &it.security)
+                .for_each(|security| _ = security.renew(&services.config, alarms));
             for listener in wanted {
                 if added.iter().all(|it| it.listener != *listener) {
                     added.extend(open(&services, &config, listener, &accept_loop));
                 }
             }
+        }
+        for security in added.iter().flat_map(|it| &it.security) {
+            if is_complete {
+                security.establish(&services.config, alarms);
+            }
+            close_stale_connections(security);
         }
         if changes.changed().await.is_err() {
             return;
@@ -129,8 +148,10 @@ fn open(
     let socket = listen::bind_listener(config, listener).inspect_err(failed).ok()?;
     info!("[SocketServer] opened listener {listener}");
     let security = socket.security.clone();
+    // `config` has the file's value in place of a stored one that cannot be loaded.
+    security.iter().for_each(|it| _ = it.renew(&services.config, &services.replicas.brokers().alarms));
     let mut tasks = vec![tokio::spawn(accept_loop.clone().run(socket))];
-    tasks.extend(security.clone().map(|it| tokio::spawn(stores::watch(services.config.clone(), vec![it]))));
+    tasks.extend(security.clone().map(|it| tokio::spawn(stores::watch(services.replicas.clone(), vec![it]))));
     Some(AddedListener { listener: listener.clone(), security, tasks })
 }
 

@@ -85,6 +85,11 @@ async fn negotiate(
     rules: &SecurityConfig,
     peer: &Arc<RequestContext>,
 ) -> Result<(Transport, Principal, Option<Login>), HandshakeError> {
+    if rules.is_refusing() {
+        return Err(HandshakeError::Failed(
+            "the listener's stored security settings cannot be loaded".to_owned(),
+        ));
+    }
     let Some(tls) = &rules.tls else {
         let Some(sasl) = &rules.sasl else {
             return Ok((Transport::Plain(stream), Principal::anonymous(), None));

@@ -144,7 +144,9 @@ impl NetworkThreads {
 
     /// Closes the connections of a broker listener.
     pub(super) fn close_listener(&self, name: &str) {
-        self.threads.iter().for_each(|thread| thread.connections.close(|open| *open.listener_name == *name));
+        for thread in self.threads.iter().chain(&self.controller) {
+            thread.connections.close(|open| *open.listener_name == *name);
+        }
     }
 
     /// Closes all connections and waits for the threads.

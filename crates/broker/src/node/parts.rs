@@ -146,7 +146,7 @@ pub(super) fn run_node(services: &Arc<Services>) {
     supervise::spawn(
         lifecycle,
         "key store watch",
-        stores::watch(services.config.clone(), services.secured.clone()),
+        stores::watch(services.replicas.clone(), services.secured.clone()),
     );
     if let Some(tokens) = &services.tokens {
         supervise::spawn(lifecycle, "token sweep", expired_tokens::run(controller.clone(), tokens.sweep_ms));

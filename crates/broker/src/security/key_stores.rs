@@ -114,10 +114,10 @@ mod tests {
         let listener = open(&node("leaf", "leaf", "IN")).unwrap();
         let before = listener.current.load_full();
         for broken in [node("rsa-ca", "rsa-leaf", "IN"), node("server-only", "server-only", "IN")] {
-            assert!(listener.check(&broken).is_err() && !listener.renew(&broken));
+            assert!(listener.check(&broken).is_err() && listener.replace(&broken).is_err());
             assert!(Arc::ptr_eq(&before, &listener.current.load_full()));
         }
-        assert!(listener.renew(&node("rsa-leaf", "rsa-leaf", "IN")));
+        assert!(listener.replace(&node("rsa-leaf", "rsa-leaf", "IN")).is_ok());
         assert!(!Arc::ptr_eq(&before, &listener.current.load_full()));
     }
 }

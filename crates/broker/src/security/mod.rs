@@ -11,6 +11,7 @@ pub(crate) mod opa;
 pub(crate) mod plugin_clients;
 pub(crate) mod principal;
 pub(crate) mod provided;
+mod renewal;
 pub(crate) mod revocation;
 pub(crate) mod tokens;
 
@@ -26,6 +27,7 @@ use ottla_security::sasl::SaslMechanism as Mechanism;
 use ottla_security::stores::KeyStore;
 use ottla_security::tls::{self, ClientAuth};
 use ottla_security::{Principal, PrincipalMapping};
+use parking_lot::Mutex;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::warn;
 
@@ -36,7 +38,9 @@ use issuer::Bearer;
 /// rotation) without affecting established connections.
 pub(crate) struct ListenerSecurity {
     pub(crate) listener: Listener,
+    /// It admits nobody while the stored settings cannot be loaded ([`SecurityConfig::is_refusing`]).
     pub(crate) current: ArcSwap<SecurityConfig>,
+    renewals: Mutex<renewal::Renewals>,
 }
 
 /// A snapshot of a listener's TLS and SASL configuration.
@@ -192,7 +196,11 @@ impl ListenerSecurity {
         }
         rules.kerberos().inspect(|kerberos| kerberos.warn_of_rc4(&listener.name));
         let current = ArcSwap::from_pointee(rules);
-        Ok(Some(Arc::new(ListenerSecurity { listener: listener.clone(), current })))
+        Ok(Some(Arc::new(ListenerSecurity {
+            listener: listener.clone(),
+            current,
+            renewals: Mutex::default(),
+        })))
     }
 
     /// Runs the validation of [`ListenerSecurity::of`], and starts nothing.
@@ -212,17 +220,6 @@ impl ListenerSecurity {
     fn replacement(&self, config: &NodeConfig) -> Result<SecurityConfig, StartError> {
         ListenerConfig::of(config, &self.listener).check_replacement()?;
         SecurityConfig::of(config, &self.listener)
-    }
-
-    /// Reloads its key stores and other settings for new connections. Returns whether they were accepted.
-    pub(crate) fn renew(&self, config: &NodeConfig) -> bool {
-        let renewed =
-            self.replacement(config).and_then(|rules| rules.started(Some(&self.current.load_full())));
-        let stored = renewed.map(|rules| self.current.store(Arc::new(rules)));
-        if let Err(error) = &stored {
-            warn!("failed to reload the security configuration: {error}; using the same one as before");
-        }
-        stored.is_ok()
     }
 }
 

@@ -95,7 +95,7 @@ fn tagged_header_fields_are_skipped_or_rejected() {
 }
 
 /// Sends SaslHandshake and returns the SaslAuthenticate request for Ann with `password`.
-fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
+pub(crate) fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
     assert_eq!(client.call(1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }).error_code, 0);
     SaslAuthenticateRequest { auth_bytes: format!("\0ann\0{password}").into() }
 }

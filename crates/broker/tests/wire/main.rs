@@ -30,6 +30,7 @@ mod replicas;
 mod restart;
 mod sessions;
 mod shares;
+mod stored_security;
 mod support;
 mod topics;
 mod transactions;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_broker::Node;
 use ottla_config::NodeConfig;
+use ottla_config::providers::ProviderEnvironment;
 use ottla_log::MetaProperties;
 use ottla_log::fs::{Disk, RealDisk};
 use ottla_metadata::MetadataVersion;
@@ -41,6 +42,19 @@ pub(crate) const CLUSTER: &str = "jZ3QJ0zQTCmBbVGpf0eZzg";
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
 pub(crate) const GROUP: i8 = 32;
+
+/// Gives config providers this machine's files.
+struct Files;
+
+impl ProviderEnvironment for Files {
+    fn read(&self, path: &str) -> std::io::Result<Vec<u8>> {
+        std::fs::read(path)
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+}
 
 /// A running node and its directory.
 pub(crate) struct Server {
@@ -95,6 +109,7 @@ impl Server {
              offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=0\n{extra}\n"
         );
         let config = NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config;
+        let config = config.with_provider_environment(Arc::new(Files));
         Server { node: Node::start(config).unwrap(), dir: Some(dir), extra }
     }
 

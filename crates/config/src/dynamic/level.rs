@@ -9,7 +9,7 @@ use crate::settings::Settings;
 use crate::topic::Overrides;
 
 /// The values of a level, with references resolved.
-#[derive(Debug)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Level {
     pub(crate) values: Overrides,
     /// Keys whose values came from a config provider and must be hidden.

@@ -1,6 +1,6 @@
 //! Config provider references that cannot be resolved, in the properties file and in dynamic values.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use ottla_config::node::Loaded;
 use ottla_config::providers::ProviderEnvironment;
@@ -113,4 +113,43 @@ fn other_keys_get_a_warning_that_quotes_only_visible_values() {
     assert_eq!(loaded.unserved, []);
     assert!(warnings.contains("broker.rack: ${env:RACK} is left unresolved"), "{warnings}");
     assert!(warnings.contains("plugin.token: a reference is left") && !warnings.contains("zq"), "{warnings}");
+}
+
+/// A machine whose files all have the same content, or are gone.
+struct Changing(Mutex<Option<&'static str>>);
+
+impl ProviderEnvironment for Changing {
+    fn read(&self, _: &str) -> std::io::Result<Vec<u8>> {
+        self.0.lock().unwrap().map(Vec::from).ok_or_else(|| std::io::ErrorKind::NotFound.into())
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
+#[test]
+fn a_dynamic_value_outlives_its_file_until_it_is_changed() {
+    for lost in [None, Some("")] {
+        let machine = Arc::new(Changing(Mutex::new(Some("pw=new"))));
+        let file =
+            load(&format!("{JAAS}={}", entry("old"))).config.with_provider_environment(machine.clone());
+        let (mut running, mut restarted) = (BrokerConfigs::new(file.clone()), BrokerConfigs::new(file));
+        let (set, unrelated) = (one(JAAS, &entry("${files:/a:pw}")), one("log.cleaner.backoff.ms", "1"));
+        assert_eq!(running.set_dynamic(&Overrides::new(), &set), []);
+        *machine.0.lock().unwrap() = lost;
+        for _ in 0..2 {
+            let problems = running.set_dynamic(&unrelated, &set);
+            assert!(problems[0].message.contains("keeps its last value"), "{problems:?}");
+            let settings = running.current().settings();
+            assert_eq!((settings.raw(JAAS), settings.is_provided(JAAS)), (Some(&*entry("new")), true));
+            assert_eq!(running.unapplied().count(), 0);
+        }
+        // Kafka never applies a JAAS entry at the cluster level.
+        restarted.set_dynamic(&one("sasl.jaas.config", "x"), &set);
+        running.set_dynamic(&unrelated, &one(JAAS, &entry("${files:/b:pw}")));
+        for configs in [running, restarted] {
+            assert_eq!(configs.unapplied().collect::<Vec<_>>(), [JAAS]);
+        }
+    }
 }
