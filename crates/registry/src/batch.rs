@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::content::Content;
 use crate::name::{self, Place};
 use crate::record::{Key, Members, Record, Setting};
-use crate::state::{Found, State};
+use crate::state::{Found, Rival, State};
 
 /// Repairs that can wait fill a batch up to this size, so that they never make it too large for the topic.
 const REPAIR_BYTES: usize = 512 << 10;
@@ -162,10 +162,13 @@ impl<'a> Batch<'a> {
         }
         // A record that gives an ID to a second schema would count once it is the first with that ID.
         let mut rivals = Vec::new();
-        for (place, id) in &state.skipped {
+        for (place, skipped) in &state.skipped {
             let context = name::context_of(&place.subject);
-            if id.is_some_and(|id| self.moved.contains(&(context, id)) || state.stored(context, id).is_none())
-            {
+            let may_become_first = |rival: &Rival| {
+                self.moved.contains(&(context, rival.id))
+                    || state.stored(context, rival.id).is_none_or(|it| it.entry.moved_at > rival.serial)
+            };
+            if skipped.iter().any(may_become_first) {
                 self.subjects.insert(place.subject.to_string());
                 rivals.extend(self.tombstones(&Key::Schema(place.clone())));
             }

@@ -31,13 +31,20 @@ pub(crate) struct State {
     pub(crate) spellings: HashMap<Key, BTreeSet<Vec<u8>>>,
     /// The keys whose records would describe another state after compaction. The next batch repairs them.
     pub(crate) unsettled: BTreeSet<Key>,
-    /// The versions that have only skipped records, with the ID if the record gave it a second schema. Their numbers
-    /// are not given out.
-    pub(crate) skipped: BTreeMap<Place, Option<i32>>,
+    /// The versions that have only skipped records. Their numbers are not given out.
+    pub(crate) skipped: BTreeMap<Place, Vec<Rival>>,
     /// What changed since the caller last emptied this.
     pub(crate) changes: Vec<Change>,
-    next_serial: u64,
+    /// The serial number of the last record.
+    serial: u64,
     warnings: u32,
+}
+
+/// A skipped record that gives a known ID to a second schema.
+#[derive(Debug)]
+pub(crate) struct Rival {
+    pub(crate) id: i32,
+    pub(crate) serial: u64,
 }
 
 #[derive(Debug)]
@@ -66,8 +73,10 @@ pub(crate) struct Context {
 /// An ID that at least one version uses.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    /// Unique among all entries that this state ever had.
+    /// The serial number of the record that created it.
     pub(crate) serial: u64,
+    /// That of the last record which created it, or which replaced or removed one of its records.
+    pub(crate) moved_at: u64,
     pub(crate) content: Arc<Content>,
     pub(crate) uses: BTreeSet<Place>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_schemas::Compatibility;
 
-use super::{Change, Context, Deleted, Entry, LEVEL, State, Version};
+use super::{Change, Context, Deleted, Entry, LEVEL, Rival, State, Version};
 use crate::name::{self, DEFAULT_CONTEXT, Place};
 use crate::record::{self, Key, Members, SchemaValue, Setting};
 
@@ -27,6 +27,7 @@ impl<T: Into<String>> From<T> for Skip {
 
 impl State {
     pub(crate) fn apply(&mut self, offset: i64, timestamp_ms: i64, spelling: &[u8], value: Option<&[u8]>) {
+        self.serial += 1;
         // Karapace reads an empty value as a tombstone.
         let value = value.filter(|value| !value.is_empty());
         let (key, seq) = match Key::parse(spelling) {
@@ -56,7 +57,10 @@ impl State {
                 match key {
                     // Compaction would keep this record instead of the one that counts.
                     key if self.has(&key) => drop(self.unsettled.insert(key)),
-                    Key::Schema(place) => drop(self.skipped.insert(place, skip.rival_of)),
+                    Key::Schema(place) => {
+                        let rival = skip.rival_of.map(|id| Rival { id, serial: self.serial });
+                        self.skipped.entry(place).or_default().extend(rival);
+                    }
                     Key::Mark(context) => self.context_mut(&context).marked_id = 0,
                     _ => {}
                 }
@@ -167,16 +171,17 @@ impl State {
             self.note_target(place);
         }
         let was_skipped = self.skipped.remove(place).is_some();
-        self.next_serial += 1;
-        let serial = self.next_serial;
+        let serial = self.serial;
         let context = self.context_mut(context);
         context.highest_id = context.highest_id.max(id);
         let version =
             Version { id, timestamp_ms, deleted: is_deleted.then_some(Deleted::InOwnRecord), unknown };
         context.subjects.entry(place.subject.clone()).or_default().insert(place.version, version);
-        let new = || Entry { serial, content: Arc::new(content), uses: BTreeSet::new() };
+        let new = || Entry { serial, moved_at: serial, content: Arc::new(content), uses: BTreeSet::new() };
         let entry = context.ids.entry(id).or_insert_with(new);
-        entry.uses.insert(place.clone());
+        if !entry.uses.insert(place.clone()) {
+            entry.moved_at = serial;
+        }
         let (is_new, content, context) =
             (entry.serial == serial, entry.content.clone(), context.name.clone());
         for reference in &content.references {
@@ -198,6 +203,7 @@ impl State {
         }
         let entry = context.ids.get_mut(&id)?;
         entry.uses.remove(place);
+        entry.moved_at = self.serial;
         for reference in &entry.content.references {
             let target = reference.target(&context.name);
             if let Some(referrers) = self.referrers.get_mut(&target)

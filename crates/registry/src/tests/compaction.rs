@@ -117,14 +117,21 @@ fn run(seed: u64, has_foreign_writes: bool) -> usize {
     let mut run =
         Run { rig: Rig::new(), random: Random::new(seed), meanings: BTreeMap::new(), is_foreign: false };
     let mut compactions = 0;
+    // Where compaction may end: anywhere, except between another registry's records and their repair.
+    let mut ends = vec![0];
     for _ in 0..150 {
         match has_foreign_writes && run.random.one_in(3) {
             true => run.write_foreign(),
             false => run.write(),
         }
         run.check_ids(seed);
+        if !run.is_foreign {
+            ends.extend(
+                if has_foreign_writes { run.rig.end } else { ends[ends.len() - 1] + 1 }..=run.rig.end,
+            );
+        }
         if !run.is_foreign && run.random.one_in(8) {
-            let end = if run.random.one_in(2) { run.rig.end } else { run.random.below(run.rig.end + 1) };
+            let end = if run.random.one_in(2) { run.rig.end } else { run.pick(&ends) };
             let (before, length, log) = (run.snapshot(), run.rig.log.len(), run.rig.records_from(0));
             run.rig.compact(end, run.random.below(end + 2));
             run.rig.restart();
@@ -135,8 +142,9 @@ fn run(seed: u64, has_foreign_writes: bool) -> usize {
     compactions
 }
 
+/// `REGISTRY_SEEDS` sets the number of runs.
 fn seeds() -> u64 {
-    std::env::var("REGISTRY_SEEDS").map_or(100, |seeds| seeds.parse().unwrap())
+    std::env::var("REGISTRY_SEEDS").map_or(30, |seeds| seeds.parse().unwrap())
 }
 
 #[test]

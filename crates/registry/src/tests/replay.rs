@@ -237,6 +237,7 @@ fn a_second_schema_for_an_id_never_counts() {
     let mut rig = Rig::new();
     rig.foreign(&key("s", 1), &value("s", 1, 5, avro("a")));
     rig.foreign(&key("t", 1), &value("t", 1, 5, avro("b")));
+    rig.foreign(&karapace_key("t", 1), "garbage");
     // The soft delete moves the first record behind the second.
     rig.run(&[("GET /subjects", NONE, ok!(["s"])), ("DELETE /subjects/s/versions/1", NONE, ok!(1))]);
     rig.compact_and_restart();
