@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::limits::shortened;
-use crate::{Error, Schema};
+use crate::{CompareBudget, Error, Schema};
 
 /// Which data a new version of a schema must be able to read, and which earlier versions must be able to read its data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -122,6 +122,20 @@ impl Compatibility {
         old: &Schema,
         options: CompareOptions,
     ) -> Result<Vec<Incompatibility>, Error> {
+        self.check_within(new, old, options, &mut CompareBudget::default())
+    }
+
+    /// Like [`Compatibility::check`], as one of several checks that share a limit on work.
+    ///
+    /// # Errors
+    /// The comparison exceeds its own limit, or the rest of `budget`.
+    pub fn check_within(
+        self,
+        new: &Schema,
+        old: &Schema,
+        options: CompareOptions,
+        budget: &mut CompareBudget,
+    ) -> Result<Vec<Incompatibility>, Error> {
         let mut found = Vec::new();
         if self != Self::None && new.format() != old.format() {
             return Ok(vec![Incompatibility {
@@ -132,10 +146,10 @@ impl Compatibility {
             }]);
         }
         if !matches!(self, Self::None | Self::Forward | Self::ForwardTransitive) {
-            found.extend(new.compare(old, NewIs::Reader, options)?);
+            found.extend(new.compare(old, NewIs::Reader, options, budget)?);
         }
         if !matches!(self, Self::None | Self::Backward | Self::BackwardTransitive) {
-            found.extend(old.compare(new, NewIs::Writer, options)?);
+            found.extend(old.compare(new, NewIs::Writer, options, budget)?);
         }
         Ok(found)
     }

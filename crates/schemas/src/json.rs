@@ -86,6 +86,7 @@ impl Schema {
         writer: &Schema,
         new_is: NewIs,
         options: CompareOptions,
+        shared: &mut crate::CompareBudget,
     ) -> Result<Vec<Incompatibility>, String> {
         let unusable = |side, why: String| {
             let age = if side == new_is { "new" } else { "old" };
@@ -93,7 +94,9 @@ impl Schema {
         };
         match (self.graph(), writer.graph()) {
             (Ok(reader), Ok(writer)) if reader == writer => Ok(Vec::new()),
-            (Ok(reader), Ok(writer)) => on_large_stack(|| compare::compare(reader, writer, new_is, options))?,
+            (Ok(reader), Ok(writer)) => {
+                on_large_stack(|| compare::compare(reader, writer, new_is, options, shared))?
+            }
             (Err(why), _) => unusable(NewIs::Reader, why),
             (_, Err(why)) => unusable(NewIs::Writer, why),
         }

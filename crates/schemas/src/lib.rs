@@ -11,5 +11,5 @@ mod schema;
 mod tests;
 
 pub use compatibility::{CompareOptions, Compatibility, Incompatibility};
-pub use limits::{MAX_RECORD_BYTES, MAX_REFERENCES, MAX_SCHEMA_BYTES};
+pub use limits::{CompareBudget, MAX_RECORD_BYTES, MAX_REFERENCES, MAX_SCHEMA_BYTES};
 pub use schema::{Error, Format, Import, Schema, frame, split_frame};

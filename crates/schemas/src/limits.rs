@@ -51,6 +51,28 @@ impl Budget {
     }
 }
 
+/// The work of several comparisons, such as those of a transitive check. Together, they may take four times the limit of one.
+#[derive(Debug, Default)]
+pub struct CompareBudget {
+    spent: usize,
+}
+
+impl CompareBudget {
+    /// Returns the budget of the next comparison, whose own limit is `steps`.
+    pub(super) fn start(&self, steps: usize) -> Budget {
+        Budget::new(self.allowed(steps))
+    }
+
+    /// Adds what that comparison has spent.
+    pub(super) fn finish(&mut self, steps: usize, rest: &Budget) {
+        self.spent += self.allowed(steps) - rest.0.unwrap_or(0);
+    }
+
+    fn allowed(&self, steps: usize) -> usize {
+        steps.min((4 * steps).saturating_sub(self.spent))
+    }
+}
+
 /// Compact JSON of a bounded size.
 pub(super) struct JsonWriter {
     bytes: Vec<u8>,
@@ -141,5 +163,23 @@ impl Mismatch {
 impl From<String> for Mismatch {
     fn from(why: String) -> Mismatch {
         Mismatch { path: Vec::new(), why }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CompareBudget;
+
+    #[test]
+    fn comparisons_share_a_budget() {
+        let mut shared = CompareBudget::default();
+        assert!(shared.start(10).spend(11).is_err());
+        let fits = |_: &u8| {
+            let mut budget = shared.start(10);
+            let result = budget.spend(7);
+            shared.finish(10, &budget);
+            result.is_ok()
+        };
+        assert_eq!((0..9).take_while(fits).count(), 5);
     }
 }

@@ -121,8 +121,13 @@ impl Schema {
         STANDARD.encode(serialize::file(&self.file, &self.types))
     }
 
-    pub(super) fn compare(&self, writer: &Schema, new_is: NewIs) -> Result<Vec<Incompatibility>, String> {
-        compare::compare(self, writer, new_is)
+    pub(super) fn compare(
+        &self,
+        writer: &Schema,
+        new_is: NewIs,
+        shared: &mut crate::CompareBudget,
+    ) -> Result<Vec<Incompatibility>, String> {
+        compare::compare(self, writer, new_is, shared)
     }
 
     pub(super) fn validate(&self, mut payload: &[u8]) -> Result<(), String> {

@@ -191,11 +191,12 @@ impl Schema {
         writer: &Schema,
         new_is: NewIs,
         options: CompareOptions,
+        shared: &mut crate::CompareBudget,
     ) -> Result<Vec<Incompatibility>, Error> {
         Ok(match (&self.parsed, &writer.parsed) {
-            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.compare(writer, new_is),
-            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.compare(writer, new_is),
-            (Parsed::Json(reader), Parsed::Json(writer)) => reader.compare(writer, new_is, options),
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.compare(writer, new_is, shared),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.compare(writer, new_is, shared),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.compare(writer, new_is, options, shared),
             _ => Err("the schemas have different formats".to_owned()),
         }?)
     }

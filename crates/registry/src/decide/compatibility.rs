@@ -1,6 +1,6 @@
 //! Checks a schema against the earlier versions of its subject.
 
-use ottla_schemas::{CompareOptions, Compatibility};
+use ottla_schemas::{CompareBudget, CompareOptions, Compatibility};
 use serde_json::{Value, json};
 
 use super::matching::Candidate;
@@ -97,7 +97,7 @@ impl<'a> Call<'a> {
                 && group
                     .is_none_or(|name| old.content().annotations.property(name) == annotations.property(name))
         };
-        let mut bytes = 0;
+        let (mut bytes, mut budget) = (0, CompareBudget::default());
         for old in self.state.versions(subject).rev().filter(counts).take(count) {
             let number = old.number;
             let (old, old_bytes) = match self.derived.parsed(self.state, old.stored) {
@@ -118,7 +118,8 @@ impl<'a> Call<'a> {
             if bytes > MAX_COMPARED_BYTES {
                 return Err(too_costly(&"the check exceeds its limit on work"));
             }
-            let found = level.check(new, &old, options).map_err(|why| too_costly(&why))?;
+            let found =
+                level.check_within(new, &old, options, &mut budget).map_err(|why| too_costly(&why))?;
             if !found.is_empty() {
                 return Ok(found
                     .iter()

@@ -78,7 +78,12 @@ struct Comparison<'a> {
 }
 
 impl Schema {
-    pub(crate) fn compare(&self, writer: &Schema, new_is: NewIs) -> Result<Vec<Incompatibility>, String> {
+    pub(crate) fn compare(
+        &self,
+        writer: &Schema,
+        new_is: NewIs,
+        shared: &mut crate::CompareBudget,
+    ) -> Result<Vec<Incompatibility>, String> {
         let mut comparison = Comparison {
             reader: self,
             writer,
@@ -87,13 +92,14 @@ impl Schema {
             seen: HashSet::from([(self.root, writer.root)]),
             current: 0,
             unions: HashMap::new(),
-            budget: Budget::new(MAX_STEPS),
+            budget: shared.start(MAX_STEPS),
             found: Vec::new(),
         };
         while comparison.current < comparison.pairs.len() && comparison.found.len() < MAX_FINDINGS {
             comparison.compare(comparison.pairs[comparison.current])?;
             comparison.current += 1;
         }
+        shared.finish(MAX_STEPS, &comparison.budget);
         Ok(comparison.found)
     }
 

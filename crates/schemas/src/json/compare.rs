@@ -109,6 +109,7 @@ pub(super) fn compare(
     writer: &Graph,
     new_is: NewIs,
     options: CompareOptions,
+    shared: &mut crate::CompareBudget,
 ) -> Result<Vec<Incompatibility>, String> {
     let mut comparison = Comparison {
         reader,
@@ -116,7 +117,7 @@ pub(super) fn compare(
         is_swapped: false,
         new_is,
         options,
-        budget: Budget::new(MAX_STEPS),
+        budget: shared.start(MAX_STEPS),
         depth: 0,
         verdicts: HashMap::new(),
         held: Vec::new(),
@@ -136,6 +137,7 @@ pub(super) fn compare(
         }
         Ok(())
     });
+    shared.finish(MAX_STEPS, &comparison.budget);
     match result {
         Err(Stop::Limit(why)) if comparison.found.is_empty() => Err(why),
         _ => Ok(comparison.found),

@@ -9,7 +9,7 @@ use super::Schema;
 use super::ast::{Label, scalar_name};
 use super::types::{FieldType, Kind, MessageType, Types};
 use crate::compatibility::{Incompatibility, NewIs};
-use crate::limits::{Budget, MAX_NAME_BYTES};
+use crate::limits::{CompareBudget, MAX_NAME_BYTES};
 
 /// A step is one field or oneof.
 const MAX_STEPS: usize = 2_000_000;
@@ -20,6 +20,7 @@ pub(super) fn compare(
     reader: &Schema,
     writer: &Schema,
     new_is: NewIs,
+    shared: &mut CompareBudget,
 ) -> Result<Vec<Incompatibility>, String> {
     let mut comparison = Comparison {
         reader: &reader.types,
@@ -42,7 +43,7 @@ pub(super) fn compare(
             None => comparison.missing_message(message),
         }
     }
-    let mut budget = Budget::new(MAX_STEPS);
+    let mut budget = shared.start(MAX_STEPS);
     while comparison.found.len() < MAX_FINDINGS
         && let Some((read, written, path)) = comparison.queue.pop_front()
     {
@@ -53,6 +54,7 @@ pub(super) fn compare(
         comparison.fields(path, read, written);
         comparison.oneofs(path, read, written);
     }
+    shared.finish(MAX_STEPS, &budget);
     Ok(comparison.found)
 }
 
