@@ -198,8 +198,9 @@ fn only_known_ids_are_served_while_barriers_fail() {
     node.wait(3_000);
     assert!(node.protocol.is_stale() && node.protocol.lease_end_ms() > node.now_ms);
     node.pass(10);
-    assert_eq!(node.take(), [Effect::Serve(2)]);
     assert!(!node.protocol.is_stale() && node.protocol.lease_end_ms() < node.now_ms);
+    node.pass(10);
+    assert_eq!(node.take(), [Effect::Serve(2)]);
 }
 
 #[test]

@@ -190,7 +190,7 @@ impl World {
             }
             Event::Fault if self.now < self.plan.fault_phase_ms => {
                 self.inject();
-                (event, 2_500)
+                (event, 1_500)
             }
             Event::Fault => return,
             Event::Poll(node) => return self.poll(node),

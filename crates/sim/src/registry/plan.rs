@@ -48,7 +48,7 @@ impl Plan {
             request_ms: [120, 300][random.index(2)],
             fetch_batches: [5, 1_000][random.index(2)],
             faults: faults.into_iter().filter(|_| random.chance(700)).collect(),
-            fault_phase_ms: 10_000,
+            fault_phase_ms: 5_000,
         }
     }
 }
