@@ -101,7 +101,10 @@ impl Admin {
                 config_operation: value.is_none().into(),
                 value,
             };
-            calls.entry(self.owner(kind, &name)).or_default().push(AlterConfigsResource {
+            // The active controller changes a broker's settings without it, even if the broker is unreachable.
+            let is_direct = self.cluster.of_controllers() && matches!(kind, ConfigResourceType::Broker);
+            let node = if is_direct { self.node } else { self.owner(kind, &name) };
+            calls.entry(node).or_default().push(AlterConfigsResource {
                 resource_type: kind.wire(),
                 resource_name: name,
                 configs: configs.into_iter().map(config).collect(),
