@@ -132,6 +132,18 @@ impl Security {
         Ok(())
     }
 
+    /// Makes new TLS connections fail until [`Security::renew`] succeeds, because the loaded trust store no longer applies.
+    ///
+    /// # Errors
+    /// [`PropertiesError::Conflict`] if no TLS configuration can be built.
+    pub fn distrust_servers(&self) -> Result<(), PropertiesError> {
+        if let Some(tls) = self.protection.as_ref().and_then(|protection| protection.tls.as_ref()) {
+            *tls.write() =
+                tls::client_trusting_nobody().map_err(|error| config_error(error.to_string()))?.into();
+        }
+        Ok(())
+    }
+
     /// Makes connections subject to `gate`, for tests of network partitions.
     #[must_use]
     pub fn behind(self, gate: Gate) -> Security {

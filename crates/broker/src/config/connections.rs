@@ -1,13 +1,15 @@
 //! Security settings, timeouts and buffer sizes for this node's outgoing connections.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_client::{Gate, Options, Security};
+use ottla_config::settings::Origin;
 use ottla_config::{NodeConfig, SecurityProtocol};
 use ottla_protocol::messages::DefaultPrincipalData;
 use ottla_security::Principal;
-use tracing::warn;
+use tracing::{error, warn};
 
 use crate::security::principal::named;
 use crate::security::{certificate_principal, kerberos, outgoing, renewed};
@@ -22,6 +24,8 @@ pub(crate) struct OutboundSecurity {
     pub(crate) own: Arc<DefaultPrincipalData>,
     /// The gate that all outgoing and incoming connections pass through; closed while the node is paused.
     pub(crate) gate: Gate,
+    /// Whether `to_brokers` has loaded a trust store that a dynamic setting names.
+    has_stored_trust: Arc<AtomicBool>,
 }
 
 impl OutboundSecurity {
@@ -41,23 +45,45 @@ impl OutboundSecurity {
             to_controllers: to_controllers.behind(gate.clone()),
             own: named(&own),
             gate,
+            has_stored_trust: Arc::default(),
         })
     }
 
-    /// Reloads the key stores for new connections. Returns whether all of them were accepted.
-    pub(crate) fn renew(&self, config: &NodeConfig) -> bool {
-        let mut is_renewed = true;
-        for (security, listener) in
-            [&self.to_brokers, &self.to_controllers].into_iter().zip(listeners(config))
-        {
-            if let Err(error) = renewed(security, config, listener) {
-                warn!(
-                    "failed to reload the stores for connections to other nodes: {error}; using the same stores as before"
+    /// Reloads the key stores for new connections. Returns whether all of them were accepted. `unapplied` has the keys of the
+    /// stored settings that `config` lacks.
+    pub(crate) fn renew(&self, config: &NodeConfig, unapplied: &[(String, String)]) -> bool {
+        let [brokers, controllers] = listeners(config);
+        let own_prefix = format!("listener.name.{}.ssl.truststore.", brokers.0.to_lowercase());
+        let is_trust = |name: &str| {
+            brokers.1.uses_tls() && (name.starts_with(&own_prefix) || name.starts_with("ssl.truststore."))
+        };
+        let missing = unapplied.iter().find(|(name, _)| is_trust(name)).map(|(_, why)| why.clone());
+        let is_stored = missing.is_some()
+            || config.settings().iter().any(|(name, it)| it.place == Origin::Dynamic && is_trust(name));
+        let failure =
+            |security, listener| renewed(security, config, listener).err().map(|error| error.to_string());
+        let to_brokers = missing.or_else(|| failure(&self.to_brokers, brokers));
+        // The controllers stay reachable, because only they can deliver a corrected setting.
+        let to_controllers = failure(&self.to_controllers, controllers);
+        match &to_brokers {
+            None => self.has_stored_trust.store(is_stored, Ordering::Relaxed),
+            // The file's trust store may have a CA that the stored one has dropped.
+            Some(why) if is_stored && !self.has_stored_trust.load(Ordering::Relaxed) => {
+                self.to_brokers
+                    .distrust_servers()
+                    .expect("NODE-4 a node that uses TLS can build its default configuration");
+                error!(
+                    "not connecting to other brokers, because the dynamic stores cannot be loaded: {why}; restore the file, or \
+                     delete the dynamic setting"
                 );
-                is_renewed = false;
+                return false;
             }
+            Some(_) => {}
         }
-        is_renewed
+        let failures = to_brokers.iter().chain(&to_controllers).inspect(|why| {
+            warn!("failed to reload the stores for connections to other nodes: {why}; using the same stores as before");
+        });
+        failures.count() == 0
     }
 }
 

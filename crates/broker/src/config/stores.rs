@@ -23,9 +23,9 @@ type Listeners = [Arc<ListenerSecurity>];
 
 /// Reloads the stores of the listeners and of connections to other nodes. Returns whether all of them were accepted.
 pub(crate) fn renew(config: &DynamicConfig, secured: &Listeners, alarms: &Alarms) -> bool {
-    let now = config.current();
+    let now = config.stored();
     let failures = secured.iter().filter(|listener| !listener.renew(config, alarms)).count();
-    config.outbound().renew(&now) && failures == 0
+    config.outbound().renew(&now.config, &now.unapplied) && failures == 0
 }
 
 fn written(config: &NodeConfig, secured: &Listeners) -> Vec<StoreFileVersions> {

@@ -266,6 +266,14 @@ pub fn https_client() -> Result<Arc<ClientConfig>, StoreError> {
     client_trusting(&get, |_| crate::stores::default_and_system_trust())
 }
 
+/// Builds the configuration of a client that accepts no server's certificate.
+///
+/// # Errors
+/// Returns [`StoreError`] if no TLS configuration can be built.
+pub fn client_trusting_nobody() -> Result<Arc<ClientConfig>, StoreError> {
+    client_trusting(&|_| None, |_| Ok(TrustStore(Vec::new())))
+}
+
 fn client_trusting(
     get: Settings<'_>,
     trust: fn(Settings<'_>) -> Result<TrustStore, StoreError>,

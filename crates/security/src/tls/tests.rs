@@ -74,6 +74,13 @@ fn shake(
 }
 
 #[test]
+fn a_client_can_trust_nobody() {
+    let server = Server::load(&settings(JAVA), ClientAuth::None).unwrap();
+    let error = meet(&server, &client_trusting_nobody().unwrap(), "localhost").unwrap_err();
+    assert!(error.contains("client: invalid peer certificate"), "{error}");
+}
+
+#[test]
 fn server_is_verified_by_ca_and_host_name() {
     let requests_certificate = (JAVA, ClientAuth::None);
     assert_eq!(shake(requests_certificate, TRUST, "localhost"), Ok(None));
