@@ -38,6 +38,9 @@ use browsers::HostNames;
 use exchange::Memory;
 use metrics::Metrics;
 
+/// How long a request waits for a broker that is starting.
+const STARTUP_WAIT: Duration = Duration::from_secs(5);
+
 /// The components of the node that the server uses.
 pub(crate) struct ServerParts {
     pub(crate) store: Arc<SchemaStore>,
@@ -222,6 +225,17 @@ fn local_url(config: &NodeConfig, security: Option<&Listener>, host: &str, addre
 }
 
 impl Shared {
+    /// Returns whether the broker is ready, after waiting briefly if it is starting.
+    async fn wait_until_ready(&self) -> bool {
+        if *self.is_ready.borrow() {
+            return true;
+        }
+        let mut changes = self.is_ready.subscribe();
+        tokio::time::timeout(STARTUP_WAIT, changes.wait_for(|is_ready| *is_ready))
+            .await
+            .is_ok_and(|ready| ready.is_ok())
+    }
+
     /// Waits for the broker and its ACLs, and then starts loading the schemas.
     async fn become_ready(self: Arc<Self>) {
         let ServerParts { store, lifecycle, metadata, controller, authorization, .. } = &self.node;

@@ -191,6 +191,10 @@ async fn establish(shared: Arc<Shared>, stream: TcpStream, address: SocketAddr, 
     let Some(security) = shared.security.as_ref().filter(|it| it.listener.protocol.uses_tls()) else {
         return serve(stream, client(Principal::anonymous())).await;
     };
+    // Until the broker is ready, the trust store may be one that a stored setting has replaced.
+    if !shared.wait_until_ready().await {
+        return;
+    }
     let rules = security.current.load_full();
     let Some(tls) = &rules.tls else { return };
     // Boxed, so that connections without TLS stay small.

@@ -18,8 +18,6 @@ use tokio::time::timeout;
 use super::connections::Client;
 use super::{authentication, authorization, browsers};
 
-/// How long a request waits for a broker that is starting.
-const STARTUP_WAIT: Duration = Duration::from_secs(5);
 /// The time in which a request's body must arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A body up to this size needs no reserved memory, and is parsed on the server's thread.
@@ -94,14 +92,8 @@ async fn process(
     let shared = &*client.shared;
     browsers::check(&head.method, &head.headers, &shared.settings.names)
         .map_err(|why| Response::error(40301, why))?;
-    if !*shared.is_ready.borrow() {
-        let mut changes = shared.is_ready.subscribe();
-        if !timeout(STARTUP_WAIT, changes.wait_for(|is_ready| *is_ready))
-            .await
-            .is_ok_and(|ready| ready.is_ok())
-        {
-            return Err(unavailable("this broker is starting"));
-        }
+    if !shared.wait_until_ready().await {
+        return Err(unavailable("this broker is starting"));
     }
     let principal = authentication::authenticate(client, &head.headers).await?;
     // The parsed request is as large as the body, so the memory stays reserved.
