@@ -348,7 +348,10 @@ fn append(
     if let Some(reason) = storage_limit::rejection(call, partition.topic(), request.acks) {
         return Err(PartitionError::from_append(&partition, reason, records.len()));
     }
-    if let Some(condition) = conditional::condition(call, records) {
+    // A condition must not bypass validation. The append then rejects the batch for its base offset.
+    if let Some(condition) =
+        conditional::condition(call, records).filter(|_| !schema_check::applies(&partition))
+    {
         return match partition.queue_append(records, request.acks, None) {
             Ok(append) => Ok((partition, Attempted::Queued(append.only_if(condition)))),
             Err(reason) => Err(PartitionError::from_append(&partition, reason, records.len())),

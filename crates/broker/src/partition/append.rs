@@ -128,6 +128,17 @@ impl Partition {
         })
     }
 
+    /// Returns whether the producer's sequence has passed this batch, so that an append would not write it. Returns `None` if
+    /// the lock is busy.
+    pub(crate) fn is_retry(&self, batch: &BatchHeader) -> Option<bool> {
+        let state = self.state.try_lock()?;
+        Some(state.replica.log().and_then(|log| log.producer(batch.producer_id)).is_some_and(|known| {
+            // After the largest sequence, 0 is the next one.
+            known.epoch == batch.producer_epoch
+                && (batch.base_sequence..i32::MAX).contains(&known.last_sequence())
+        }))
+    }
+
     /// Starts transaction verification for a producer (KIP-890). Pass the guard to the append once the
     /// transaction coordinator has confirmed the transaction. Returns `None` if the transaction is already
     /// open in this partition.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant};
 
 use crossbeam_utils::sync::ShardedLock;
 use hashbrown::HashMap;
@@ -13,6 +14,7 @@ use ottla_records::validate::LISTED_MAX;
 use ottla_records::{Batch, Decompressor};
 use ottla_registry::Registry;
 use ottla_schemas::{Schema, split_frame};
+use rustix::time::{ClockId, clock_gettime};
 use uuid::Uuid;
 
 use super::{InvalidBatch, SchemaStore, Verdict};
@@ -22,6 +24,8 @@ use crate::partition::Partition;
 const PARTS: [&str; 2] = ["key", "value"];
 /// The size of a batch's records after decompression.
 const MAX_BODY_BYTES: usize = 128 << 20;
+/// The CPU time that `payload` validation may use for one batch. Each record's own limit does not bound their sum.
+const MAX_CPU_TIME: Duration = Duration::from_secs(2);
 const RETAINED_BUFFER_BYTES: usize = 4 << 20;
 /// The number of schemas that the keys, or the values, of one batch use for `payload` validation.
 const MAX_BATCH_SCHEMAS: usize = 1_000;
@@ -155,7 +159,7 @@ impl Subject {
     }
 }
 
-/// Checks every key and value that is not null. Fails if the records cannot be read.
+/// Checks every key and value that is not null. Fails if the records cannot be read, or take too long.
 fn inspect(
     topic: &str,
     modes: [SchemaValidation; 2],
@@ -163,11 +167,20 @@ fn inspect(
     records: &[u8],
 ) -> Result<Findings, String> {
     let batch = Batch::parse(records).map_err(|error| error.to_string())?;
-    let inspect_with = |decompressor: &mut Decompressor| {
+    // A large batch takes long enough that the thread's other connections should move.
+    ottla_event_loop::may_block();
+    let mut allowance = modes.contains(&SchemaValidation::Payload).then(|| CpuAllowance::new(MAX_CPU_TIME));
+    let mut inspect_with = |decompressor: &mut Decompressor| {
         let mut findings = Findings::default();
         let records = decompressor.records(&batch, MAX_BODY_BYTES).map_err(|error| error.to_string())?;
         for (index, record) in (0..).zip(records) {
             let record = record.map_err(|error| error.to_string())?;
+            if allowance.as_mut().is_some_and(CpuAllowance::is_used_up) {
+                let seconds = MAX_CPU_TIME.as_secs();
+                return Err(format!(
+                    "it needs more than {seconds} s of CPU time; send smaller batches, or simplify the schema"
+                ));
+            }
             for (part, bytes) in [record.key, record.value].into_iter().enumerate() {
                 if let Some(bytes) = bytes.filter(|_| modes[part] != SchemaValidation::None)
                     && let Err(fault) = findings.check(part, modes[part], &subjects[part], bytes)
@@ -183,6 +196,31 @@ fn inspect(
         decompressor.shrink(RETAINED_BUFFER_BYTES);
         result
     })
+}
+
+/// A limit on the calling thread's CPU time, which a pause of the process does not use up.
+struct CpuAllowance {
+    limit: Duration,
+    created: Instant,
+    cpu_start: Option<Duration>,
+}
+
+impl CpuAllowance {
+    /// The CPU clock needs a system call, so it is not read before this much time has passed.
+    const UNMEASURED: Duration = Duration::from_millis(20);
+
+    fn new(limit: Duration) -> CpuAllowance {
+        CpuAllowance { limit, created: Instant::now(), cpu_start: None }
+    }
+
+    fn is_used_up(&mut self) -> bool {
+        let elapsed = self.created.elapsed();
+        if elapsed < if self.cpu_start.is_none() { Self::UNMEASURED } else { self.limit } {
+            return false;
+        }
+        let now = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+        now.saturating_sub(*self.cpu_start.get_or_insert(now)) > self.limit
+    }
 }
 
 thread_local! {
@@ -260,9 +298,7 @@ fn verdict(result: Result<Findings, String>, records: &[u8]) -> Verdict {
                 records: invalid,
             },
         },
-        Err(why) => {
-            InvalidBatch::whole(format!("cannot read the batch's records for schema validation: {why}"))
-        }
+        Err(why) => InvalidBatch::whole(format!("cannot validate the batch against its schemas: {why}")),
     };
     // The append rejects a batch that was damaged on its way, with an error that the producer retries.
     match Batch::parse(records) {
@@ -331,5 +367,17 @@ mod tests {
         assert!(validator.cached(3, topic).is_none());
         validator.remember(3, Uuid::from_u128(2), subjects());
         assert!(validator.cached(3, topic).is_none());
+    }
+
+    #[test]
+    fn only_work_uses_up_the_allowance() {
+        let mut allowance = CpuAllowance::new(Duration::from_millis(30));
+        for _ in 0..3 {
+            std::thread::sleep(Duration::from_millis(35));
+            assert!(!allowance.is_used_up());
+        }
+        while !allowance.is_used_up() {
+            assert!(allowance.created.elapsed() < Duration::from_secs(120), "spinning does not use it up");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::batch::produce_request;
+use crate::batch::{Batch, produce_request};
 use crate::cluster::rig::client::partition::Resource;
 use crate::cluster::rig::client::{Client, Layout};
 use crate::cluster::rig::wait_for;
@@ -54,7 +54,11 @@ impl Topic {
     }
 
     fn produce(&mut self, records: &[Record], codec: Codec) -> Result<Outcome> {
-        let request = produce_request(8, self.name, -1, &batch(records, codec)?.bytes());
+        self.send(&batch(records, codec)?)
+    }
+
+    fn send(&mut self, batch: &Batch) -> Result<Outcome> {
+        let request = produce_request(8, self.name, -1, &batch.bytes());
         wait_for(&format!("a final response from the leader of {}", self.name), || {
             let mut at = self.leader.exchange(&request)?;
             let _ = (at.i32()?, at.string()?, at.take(8)?);
@@ -135,8 +139,22 @@ pub fn changes(dev: &Dev) -> Result<()> {
         topic.accepts(&[value(framed(id, DATUM))], Codec::None)?;
         ids.push(id);
     }
+    let first = || batch(&[value(framed(ids[0], DATUM))], Codec::None);
+    let idempotent = Batch { producer: (4711, 0, 0), ..first()? };
+    ensure!(topic.send(&idempotent)?.error == 0, "the idempotent batch was rejected");
     dev.api(3).ok(&format!("DELETE /subjects/{SUBJECT}/versions/1"), &json!(null))?;
     topic.comes_to(INVALID_RECORD, value(framed(ids[0], DATUM)))?;
+
+    let end = end_offset(&mut topic.leader, topic.name)?;
+    let retried = topic.send(&idempotent)?;
+    ensure!(retried.error == 0, "the retry of a written batch was rejected: {retried:?}");
+    let next = Batch { producer: (4711, 0, 1), ..first()? };
+    let conditional = Batch { base_offset: i64::from_be_bytes(*b"OT\0\0\0\0\0\0") | end, ..first()? };
+    for (what, batch) in [("the producer's next batch", next), ("a conditional append", conditional)] {
+        let outcome = topic.send(&batch)?;
+        ensure!(outcome.error == INVALID_RECORD, "{what} was not validated: {outcome:?}");
+    }
+    ensure!(end_offset(&mut topic.leader, topic.name)? == end, "one of these batches was written");
     topic.rejects(&value(framed(ids[1], DATUM)), value(framed(ids[0], DATUM)), Codec::None, SUBJECT)
 }
 
