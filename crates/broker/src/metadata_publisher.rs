@@ -100,7 +100,7 @@ impl BrokerMetadataPublisher {
         } else if is_registered || self.logs.controller.is_initial_load_complete(&image) {
             self.config.set_complete();
             let alarms = &self.logs.replicas.brokers().alarms;
-            self.secured.iter().for_each(|listener| listener.establish(&self.config, alarms));
+            self.secured.iter().for_each(|listener| listener.establish(&*self.config, alarms));
             self.logs.replicas.begin();
             self.apply_roles(
                 &image,

@@ -12,6 +12,7 @@ use ottla_quota::connections::ConnectionQuotas;
 use parking_lot::Mutex;
 
 use crate::config::dynamic::DynamicConfig;
+use crate::config::stores;
 use crate::controller::producer_ids::ProducerIdManager;
 use crate::controller::{ControllerHost, InternalTopics};
 use crate::coordinator::{GroupCoordinator, InterBrokerChannel, TransactionCoordinator, partition_for};
@@ -87,6 +88,15 @@ pub(crate) struct Services {
 impl Services {
     pub(crate) fn controller(&self) -> &Arc<ControllerHost> {
         self.controller.get().expect("NODE-2 the controller host is there before anything is served")
+    }
+
+    /// Returns the task that reloads the stores of these listeners, and of the connections to other nodes.
+    pub(crate) fn watch_stores(
+        &self,
+        secured: Vec<Arc<ListenerSecurity>>,
+    ) -> impl Future<Output = ()> + use<> {
+        let replicas = self.replicas.clone();
+        async move { stores::watch(replicas.dynamic_config(), secured, &replicas.brokers().alarms).await }
     }
 
     /// Starts moving a partition to another log directory. The future log must already exist.

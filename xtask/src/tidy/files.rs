@@ -45,7 +45,6 @@ const PURE: &[&str] = &[
     "controller",
     "security",
     "kerberos",
-    "schemas",
     "registry",
 ];
 const IMPURE: &[&str] = &[

@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 
 use crate::config::connections::OutboundSecurity;
+use crate::security::{ConfigLevels, StoredConfig};
 
 /// The static, cluster-wide and per-broker configuration levels, and the effective configuration.
 pub(crate) struct DynamicConfig {
@@ -34,15 +35,6 @@ struct Stored {
     own: Overrides,
     unapplied: Vec<(String, String)>,
     is_complete: bool,
-}
-
-/// A consistent view of the effective configuration and the stored settings.
-pub(crate) struct StoredConfig {
-    pub(crate) config: Arc<NodeConfig>,
-    /// The keys of the stored settings that `config` lacks, each with the reason.
-    pub(crate) unapplied: Vec<(String, String)>,
-    /// False while the node replays old metadata at startup.
-    pub(crate) is_complete: bool,
 }
 
 impl DynamicConfig {
@@ -151,9 +143,14 @@ impl DynamicConfig {
     pub(crate) fn is_complete(&self) -> bool {
         self.stored.lock().is_complete
     }
+}
 
-    /// Returns the effective configuration together with what it lacks.
-    pub(crate) fn stored(&self) -> StoredConfig {
+impl ConfigLevels for DynamicConfig {
+    fn file(&self) -> &NodeConfig {
+        &self.file
+    }
+
+    fn stored(&self) -> StoredConfig {
         let stored = self.stored.lock();
         StoredConfig {
             config: self.current(),

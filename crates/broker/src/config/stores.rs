@@ -11,8 +11,7 @@ use tracing::info;
 use super::connections;
 use super::dynamic::DynamicConfig;
 use crate::alarms::Alarms;
-use crate::partition::ReplicaManager;
-use crate::security::{ListenerSecurity, key_stores, revocation};
+use crate::security::{ConfigLevels, ListenerSecurity, key_stores, revocation};
 
 /// How often the files are checked for changes.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -37,8 +36,7 @@ fn written(config: &NodeConfig, secured: &Listeners) -> Vec<StoreFileVersions> {
 
 /// Reloads the stores once their files have changed and then stayed the same for one period. CRLs are reloaded at
 /// once, even if the stores cannot be. A listener that lacks its stored settings tries to load them in every period.
-pub(crate) async fn watch(replicas: Arc<ReplicaManager>, secured: Vec<Arc<ListenerSecurity>>) {
-    let (config, alarms) = (replicas.dynamic_config(), &replicas.brokers().alarms);
+pub(crate) async fn watch(config: &DynamicConfig, secured: Vec<Arc<ListenerSecurity>>, alarms: &Alarms) {
     let mut used = written(&config.current(), &secured);
     let mut seen = used.clone();
     let mut retry_in = None;

@@ -23,7 +23,6 @@ use tracing::{error, info, warn};
 use super::Accepted;
 use super::listen::{self, BoundListener};
 use super::threads::NetworkThreads;
-use crate::config::stores;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::descriptors::DescriptorLimit;
 use crate::security::ListenerSecurity;
@@ -115,7 +114,7 @@ async fn follow_config(services: Arc<Services>, accept_loop: AcceptLoop) {
             added
                 .iter()
                 .flat_map(|it| &it.security)
-                .for_each(|security| _ = security.renew(&services.config, alarms));
+                .for_each(|security| _ = security.renew(&*services.config, alarms));
             for listener in wanted {
                 if added.iter().all(|it| it.listener != *listener) {
                     added.extend(open(&services, &config, listener, &accept_loop));
@@ -124,7 +123,7 @@ async fn follow_config(services: Arc<Services>, accept_loop: AcceptLoop) {
         }
         for security in added.iter().flat_map(|it| &it.security) {
             if is_complete {
-                security.establish(&services.config, alarms);
+                security.establish(&*services.config, alarms);
             }
             close_stale_connections(security);
         }
@@ -149,9 +148,9 @@ fn open(
     info!("[SocketServer] opened listener {listener}");
     let security = socket.security.clone();
     // `config` has the file's value in place of a stored one that cannot be loaded.
-    security.iter().for_each(|it| _ = it.renew(&services.config, &services.replicas.brokers().alarms));
+    security.iter().for_each(|it| _ = it.renew(&*services.config, &services.replicas.brokers().alarms));
     let mut tasks = vec![tokio::spawn(accept_loop.clone().run(socket))];
-    tasks.extend(security.clone().map(|it| tokio::spawn(stores::watch(services.replicas.clone(), vec![it]))));
+    tasks.extend(security.clone().map(|it| tokio::spawn(services.watch_stores(vec![it]))));
     Some(AddedListener { listener: listener.clone(), security, tasks })
 }
 

@@ -10,7 +10,6 @@ use ottla_quota::connections::{self, ConnectionQuotas};
 
 use crate::config::connections::OutboundSecurity;
 use crate::config::dynamic::DynamicConfig;
-use crate::config::stores;
 use crate::controller::producer_ids::ProducerIdManager;
 use crate::controller::{alter_partition, broker_liveness, expired_tokens, stalled_disks};
 use crate::coordinator::{
@@ -143,11 +142,7 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
 pub(super) fn run_node(services: &Arc<Services>) {
     let (lifecycle, controller) = (&services.lifecycle, services.controller());
     supervise::spawn(lifecycle, "broker liveness watch", broker_liveness::run(controller.clone()));
-    supervise::spawn(
-        lifecycle,
-        "key store watch",
-        stores::watch(services.replicas.clone(), services.secured.clone()),
-    );
+    supervise::spawn(lifecycle, "key store watch", services.watch_stores(services.secured.clone()));
     if let Some(tokens) = &services.tokens {
         supervise::spawn(lifecycle, "token sweep", expired_tokens::run(controller.clone(), tokens.sweep_ms));
     }

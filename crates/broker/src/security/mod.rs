@@ -33,6 +33,7 @@ use tracing::warn;
 
 use crate::start_error::StartError;
 use issuer::Bearer;
+pub(crate) use renewal::{ConfigLevels, StoredConfig};
 
 /// A secured listener and its current configuration. Key stores and credentials can be reloaded (certificate
 /// rotation) without affecting established connections.

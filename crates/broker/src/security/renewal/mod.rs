@@ -15,8 +15,24 @@ use tracing::{info, warn};
 use super::provided::hide_provided;
 use super::{ListenerConfig, ListenerSecurity, Sasl, SecurityConfig};
 use crate::alarms::{Alarm, Alarms};
-use crate::config::dynamic::{DynamicConfig, StoredConfig};
 use crate::start_error::StartError;
+
+/// The node's static and dynamic configuration.
+pub(crate) trait ConfigLevels {
+    /// Returns the configuration of the properties file.
+    fn file(&self) -> &NodeConfig;
+    /// Returns the effective configuration together with what it lacks.
+    fn stored(&self) -> StoredConfig;
+}
+
+/// A consistent view of the effective configuration and the stored settings.
+pub(crate) struct StoredConfig {
+    pub(crate) config: Arc<NodeConfig>,
+    /// The keys of the stored settings that `config` lacks, each with the reason.
+    pub(crate) unapplied: Vec<(String, String)>,
+    /// False while the node replays old metadata at startup.
+    pub(crate) is_complete: bool,
+}
 
 /// How far a listener has applied the stored settings. Its lock serializes renewals.
 #[derive(Default)]
@@ -105,7 +121,7 @@ impl SecurityConfig {
 
 impl ListenerSecurity {
     /// Reloads the key stores and other settings for new connections. Returns whether all of them were accepted.
-    pub(crate) fn renew(&self, dynamic: &DynamicConfig, alarms: &Alarms) -> bool {
+    pub(crate) fn renew(&self, dynamic: &dyn ConfigLevels, alarms: &Alarms) -> bool {
         let mut state = self.renewals.lock();
         let StoredConfig { config, unapplied, is_complete } = dynamic.stored();
         let keys = ListenerConfig::of(&config, &self.listener);
@@ -166,7 +182,7 @@ impl ListenerSecurity {
 
     /// Ends the listener's startup. Call it once the initial metadata load is complete and its settings were passed to
     /// [`Self::renew`]. Later calls do nothing.
-    pub(crate) fn establish(&self, dynamic: &DynamicConfig, alarms: &Alarms) {
+    pub(crate) fn establish(&self, dynamic: &dyn ConfigLevels, alarms: &Alarms) {
         let mut state = self.renewals.lock();
         if state.is_established || state.has_alarm {
             return;

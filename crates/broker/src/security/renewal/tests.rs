@@ -5,6 +5,7 @@ use ottla_security::jaas::PLAIN_MODULE;
 
 use super::*;
 use crate::config::connections::OutboundSecurity;
+use crate::config::dynamic::DynamicConfig;
 
 const JAAS: &str = "listener.name.ext.plain.sasl.jaas.config";
 const TRUST: &str = "listener.name.ext.ssl.truststore.location";
