@@ -46,6 +46,8 @@ pub struct Protocol {
 #[derive(Debug)]
 struct Context {
     name: String,
+    /// The operator has accepted the loss of the records before this offset.
+    accepted_start: i64,
     /// Whether the node's metadata has been loaded.
     has_metadata: bool,
     topic: Option<Topic>,
@@ -98,6 +100,7 @@ impl Protocol {
     pub fn new(topic: &str, seed: u64) -> Protocol {
         let context = Context {
             name: topic.to_owned(),
+            accepted_start: 0,
             has_metadata: false,
             topic: None,
             now_ms: 0,
@@ -107,6 +110,13 @@ impl Protocol {
             halt: None,
         };
         Protocol { context, tail: Tail::default(), barriers: Barriers::default(), writer: Writer::new(seed) }
+    }
+
+    /// Allows loading a log that starts at `offset` or earlier, although the deleted records may have had IDs.
+    #[must_use]
+    pub fn accepting_start(mut self, offset: i64) -> Protocol {
+        self.context.accepted_start = offset;
+        self
     }
 
     /// Takes an event.

@@ -38,6 +38,7 @@ const DECIDING_THREADS: (usize, usize) = (2, 4);
 /// The node's settings that the store uses.
 struct Settings {
     topic: String,
+    start_offset: i64,
     group_id: String,
     default_level: Compatibility,
 }
@@ -83,15 +84,20 @@ impl SchemaStore {
         let config = node.schema_registry().map_err(|problems| problems.to_string()).and_then(|config| {
             let level = config.compatibility_level.parse::<Compatibility>().map_err(|it| it.to_string())?;
             match node.roles.broker {
-                true => Ok(Settings { topic: config.topic, group_id: config.group_id, default_level: level }),
+                true => Ok(Settings {
+                    topic: config.topic,
+                    start_offset: config.start_offset,
+                    group_id: config.group_id,
+                    default_level: level,
+                }),
                 false => Err("only a broker has the schema registry".to_owned()),
             }
         });
         let (settings, commands) = match config {
             Ok(settings) => (settings, OnceLock::new()),
             Err(why) => {
-                let (topic, group_id, default_level) = Default::default();
-                (Settings { topic, group_id, default_level }, OnceLock::from(Err(why)))
+                let (topic, start_offset, group_id, default_level) = Default::default();
+                (Settings { topic, start_offset, group_id, default_level }, OnceLock::from(Err(why)))
             }
         };
         let pool = |name, threads| {

@@ -58,6 +58,8 @@ keys! {
         "Not in Kafka. Maximum number of connections to this broker's schema registry.";
     String internal "ottla.schema.registry.security.listener.name" = null, NonEmpty, Low, ReadOnly, Served,
         "Not in Kafka. The listener whose certificates, users and token issuer the schema registry uses. Required if the broker has an authorizer or a listener with TLS or SASL.";
+    Long internal "ottla.schema.registry.start.offset" = "0", AtLeast(0.0), Low, ReadOnly, Served,
+        "Not in Kafka. The highest log start offset of its topic that the schema registry accepts. The IDs in deleted records may be given to other schemas. Use the same value on every broker.";
     String internal "ottla.schema.registry.topic" = "_schemas", NonEmpty, Low, ReadOnly, Served,
         "Not in Kafka. The compacted topic that stores the schema registry's state. Use the same value on every broker.";
     Long internal "ottla.slow.request.ms" = "5000", AtLeast(0.0), Low, ClusterWide, Served,

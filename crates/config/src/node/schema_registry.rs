@@ -22,6 +22,8 @@ pub struct SchemaRegistryConfig {
     pub listener: Option<HostPort>,
     /// `ottla.schema.registry.topic`
     pub topic: String,
+    /// `ottla.schema.registry.start.offset`
+    pub start_offset: i64,
     /// `ottla.schema.registry.group.id`
     pub group_id: String,
     /// `ottla.schema.registry.compatibility.level`: one of the seven levels, in upper case.
@@ -56,6 +58,7 @@ impl NodeConfig {
         Ok(SchemaRegistryConfig {
             listener,
             topic,
+            start_offset: settings.long("ottla.schema.registry.start.offset"),
             group_id: text("ottla.schema.registry.group.id"),
             compatibility_level: text("ottla.schema.registry.compatibility.level"),
             max_connections: settings.int("ottla.schema.registry.max.connections") as usize,
@@ -159,7 +162,7 @@ mod tests {
     fn the_registry_is_off_by_default() {
         for lines in ["", "@listener=OFF"] {
             let config = load("SASL_SSL", lines).unwrap();
-            assert_eq!((config.listener, config.security), (None, None));
+            assert_eq!((config.listener, config.security, config.start_offset), (None, None, 0));
             assert_eq!(
                 [config.topic, config.group_id, config.compatibility_level],
                 ["_schemas", "schema-registry", "BACKWARD"]

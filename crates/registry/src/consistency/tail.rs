@@ -113,9 +113,9 @@ impl Tail {
                 return None;
             }
             (_, Reply::OutOfRange { start, end }) if start > offset => {
-                // Neither retention nor DeleteRecords applies to such a topic, and compaction keeps the last batch.
-                let is_compacted = start < end && context.topic.as_ref().is_some_and(|it| it.is_compact_only);
-                if is_compacted && !self.has_records {
+                // The policy may have been another one earlier, so it does not prove that nothing was lost.
+                let is_usable = start < end && context.topic.as_ref().is_some_and(|it| it.is_compact_only);
+                if is_usable && start <= context.accepted_start && !self.has_records {
                     warn!(
                         "{name} starts at offset {start}; the schema registry serves the records from there on"
                     );
@@ -127,9 +127,16 @@ impl Tail {
                     context.halt(&cause);
                     return None;
                 }
+                let otherwise = match start < end {
+                    true => format!(
+                        "accept their loss: set ottla.schema.registry.start.offset={start} on every broker, and restart \
+                         them all"
+                    ),
+                    false => "delete the topic to start an empty registry".to_owned(),
+                };
                 let message = format!(
-                    "{cause}, so their IDs could be given to other schemas; set cleanup.policy=compact and restore the \
-                     records, or delete the topic to start an empty registry"
+                    "{cause}, so their IDs could be given to other schemas; set cleanup.policy=compact, and then restore \
+                     the records, or {otherwise}"
                 );
                 Failure::new(Failure::STORE, message)
             }

@@ -280,16 +280,19 @@ fn a_new_leader_is_compared_with_the_copy_before_a_read() {
 }
 
 #[test]
-fn a_log_start_offset_is_accepted_only_for_a_compacted_topic_with_records() {
-    for (is_compact_only, end) in [(false, 9), (true, 4)] {
+fn a_log_start_offset_needs_the_operator_and_a_compacted_topic_with_records() {
+    let load = |accepted, is_compact_only, end| {
         let mut node = Node::new(Some(Topic { is_compact_only, ..topic() }));
+        node.protocol = node.protocol.accepting_start(accepted);
         node.read(1, false);
         node.reply(is_fetch, Reply::OutOfRange { start: 4, end });
-        node.assert_fails(Failure::STORE, "before offset 4 were deleted");
-    }
-    let mut node = Node::new(Some(topic()));
-    node.reply(is_fetch, Reply::OutOfRange { start: 4, end: 9 });
-    assert!(node.has_call(|call| *call == Call::Reset(Position { offset: 4, leader_epoch: -1 })));
+        node
+    };
+    load(0, true, 9).assert_fails(Failure::STORE, "ottla.schema.registry.start.offset=4 on every broker");
+    load(3, true, 9).assert_fails(Failure::STORE, "before offset 4 were deleted");
+    load(4, false, 9).assert_fails(Failure::STORE, "cleanup.policy=compact");
+    load(4, true, 4).assert_fails(Failure::STORE, "delete the topic");
+    assert!(load(4, true, 9).has_call(|call| *call == Call::Reset(Position { offset: 4, leader_epoch: -1 })));
 }
 
 #[test]

@@ -65,7 +65,8 @@ pub(super) fn spawn(
     let (commands, received) = mpsc::unbounded_channel();
     let driver = Driver {
         brokers: Arc::new(Brokers::new(&store)),
-        protocol: Protocol::new(&store.settings.topic, Uuid::new_v4().as_u64_pair().1),
+        protocol: Protocol::new(&store.settings.topic, Uuid::new_v4().as_u64_pair().1)
+            .accepting_start(store.settings.start_offset),
         store,
         commands: commands.clone(),
         last_request: 0,
