@@ -6,6 +6,8 @@ use tracing::{info, warn};
 use super::{Call, CallId, Context, Effect, Failure, Position, Reply, Route};
 
 const BACKOFF_MS: i64 = 100;
+/// The pause after a batch that cannot be read. Each attempt may decompress much of it.
+const UNREADABLE_BACKOFF_MS: i64 = 2_000;
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Step {
@@ -145,6 +147,11 @@ impl Tail {
                     "{name} has lost committed records before offset {offset}, for example in an unclean leader election"
                 ));
                 return None;
+            }
+            (Step::Applying { .. }, Reply::Refused(failure)) => {
+                self.cause = Some(failure.message.clone());
+                self.backoff = context.leader().map(|route| (route, context.now_ms + UNREADABLE_BACKOFF_MS));
+                return Some(failure);
             }
             (_, Reply::Refused(failure)) => failure,
             (_, Reply::Failed(why)) => return self.retry(context, why),

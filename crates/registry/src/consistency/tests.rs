@@ -363,3 +363,23 @@ fn a_member_may_be_the_writer_unless_it_says_otherwise() {
     assert!(!may_be_writer("sr", br#"{"host":"a","master_eligibility":false}"#));
     assert!(!may_be_writer("consumer", b""));
 }
+
+#[test]
+fn an_unreadable_batch_fails_requests_with_its_cause_until_it_is_gone() {
+    let mut node = Node::loaded(topic());
+    node.read(1, false);
+    node.reply(is_fetch, Reply::Fetched { records: Bytes::from_static(b"x"), high_watermark: 11 });
+    node.reply(
+        |call| matches!(call, Call::Apply(_)),
+        Reply::Refused(Failure::new(Failure::STORE, "too large")),
+    );
+    node.assert_fails(Failure::STORE, "too large");
+    node.wait(1_999);
+    assert!(!node.has_call(is_fetch));
+    node.wait(1);
+    node.fetch(12, None);
+    node.pass(12);
+    node.read(2, false);
+    node.pass(12);
+    assert_eq!(node.take(), [Effect::Serve(2)]);
+}

@@ -34,7 +34,10 @@ impl State {
             Ok(Some(parsed)) => parsed,
             Ok(None) => return,
             Err(why) => {
-                self.reserve_id(DEFAULT_CONTEXT, value.and_then(record::find_id));
+                // A record that was meant for another topic may have an unrelated `id`.
+                if String::from_utf8_lossy(spelling).contains("SCHEMA") {
+                    self.reserve_id(DEFAULT_CONTEXT, value.and_then(record::find_id));
+                }
                 return self.warn(offset, &format!("its key is invalid: {why}"));
             }
         };

@@ -243,3 +243,11 @@ fn a_second_schema_for_an_id_never_counts() {
     rig.compact_and_restart();
     rig.run(&[("GET /schemas/ids/5", NONE, ok!({ "schema": record("a") }))]);
 }
+
+#[test]
+fn an_invalid_key_reserves_an_id_only_if_it_may_be_that_of_a_schema() {
+    let mut rig = Rig::new();
+    rig.foreign("order-1", r#"{"id":2147483647}"#);
+    rig.foreign(r#"{"keytype":"SCHEMA","subj"#, r#"{"id":41}"#);
+    rig.run(&[("POST /subjects/s/versions", avro("a"), ok!({ "id": 42 }))]);
+}

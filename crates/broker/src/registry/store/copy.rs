@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_records::{BatchBuilder, Compression, Decompressor, Entry, EntryError, NewRecord};
-use ottla_registry::consistency::{Position, Proposal, Reply, digest};
+use ottla_registry::consistency::{Failure, Position, Proposal, Reply, digest};
 use ottla_registry::{Authorizer, Registry, Request, Response};
 use ottla_schemas::Compatibility;
 
@@ -56,7 +56,9 @@ impl LocalCopy {
     pub(super) fn apply(&mut self, mut bytes: &[u8]) -> Reply {
         let (mut decompressor, mut first_batch) = (Decompressor::new(), None);
         while !bytes.is_empty() {
+            let mut offset = self.position.offset;
             let applied = Entry::parse(bytes).and_then(|entry| {
+                offset = entry.last_offset();
                 bytes = &bytes[entry.bytes().len()..];
                 self.apply_entry(&entry, &mut decompressor, &mut first_batch)
             });
@@ -65,10 +67,12 @@ impl LocalCopy {
                 // The next fetch starts with this batch.
                 Err(error) if error.is_torn() || first_batch.is_some() => break,
                 Err(error) => {
-                    return Reply::Failed(format!(
-                        "the batch at offset {} cannot be read: {error}",
-                        self.position.offset
-                    ));
+                    let message = format!(
+                        "the batch with offset {offset} in the schema registry's topic cannot be read: {error}; it may \
+                         have IDs, so it is not skipped. To remove it, produce a tombstone for each of its keys, set the \
+                         topic's max.compaction.lag.ms=1000, and produce the tombstones again until it is compacted"
+                    );
+                    return Reply::Refused(Failure::new(Failure::STORE, message));
                 }
             }
         }

@@ -12,7 +12,9 @@ use ottla_metadata::MetadataVersion;
 use ottla_metadata::decide::Bootstrap;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::{DeleteTopicsRequest, FindCoordinatorRequest, JoinGroupRequest};
+use ottla_records::{BatchBuilder, NewRecord};
 use ottla_registry::Operation;
+use ottla_registry::consistency::Reply;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -236,4 +238,19 @@ fn concurrent_writers_get_distinct_ids_and_a_paused_leader_serves_nothing_stale(
     cluster.nodes[leader].resume();
     assert_eq!(cluster.get(leader, "/subjects"), (200, json!(["s", "t"])));
     assert_eq!(cluster.register(leader, "u", &schema("Later")), 32);
+}
+
+fn batch(key: &str, value: &str) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(0);
+    builder.append(&NewRecord::new(wall_ms(), Some(key.as_bytes()), Some(value.as_bytes())));
+    builder.build().to_vec()
+}
+
+#[test]
+fn an_unreadable_batch_is_refused_with_its_offset_and_a_remedy() {
+    let (mut copy, mut bytes) = (LocalCopy::new(Compatibility::Backward), batch("key", "value"));
+    *bytes.last_mut().unwrap() ^= 1;
+    let Reply::Refused(Failure { message, .. }) = copy.apply(&bytes) else { panic!("it was not refused") };
+    assert!(message.contains("offset 0") && message.contains("tombstone"), "{message}");
+    assert_eq!(copy.position.offset, 0);
 }
