@@ -103,6 +103,21 @@ impl<'a> Batch<'a> {
         records
     }
 
+    /// Returns the marks and repairs of a batch that has no request.
+    pub(crate) fn finish_repairs(mut self) -> Vec<Record> {
+        let (state, mut repairs) = (self.state, self.repairs());
+        // What is left is too large to share a batch.
+        if repairs.is_empty()
+            && let Some(Key::Schema(place)) = state.unsettled.first()
+        {
+            self.subjects.insert(place.subject.to_string());
+            repairs = self.repairs();
+        }
+        let mut records = self.marks();
+        records.extend(repairs);
+        records
+    }
+
     fn touch(&mut self, found: Found<'a>) {
         if !self.subjects.contains(&**found.subject) {
             self.subjects.insert(found.subject.to_string());

@@ -60,6 +60,13 @@ impl Registry {
         }
     }
 
+    /// Decides a write that only repairs what compaction would change after the records of other writers. It usually has no
+    /// records. Repeat it until it has none.
+    pub fn repair(&self) -> Decision {
+        let records = Batch::new(&self.state).finish_repairs();
+        Decision { records, response: Response::ok("{}"), removes_schemas: false }
+    }
+
     /// The IDs of a subject's versions that are not deleted. An alias is followed.
     pub fn ids_of(&self, subject: &str) -> Vec<i32> {
         self.state

@@ -91,6 +91,12 @@ impl Rig {
         }
     }
 
+    /// Appends the repairs, and checks that one batch was enough.
+    fn repair(&mut self) {
+        self.registry.repair().records.into_iter().for_each(|record| self.append(record));
+        assert_eq!(self.registry.repair().records, []);
+    }
+
     fn compact_and_restart(&mut self) {
         self.compact(self.end, self.end);
         self.restart();

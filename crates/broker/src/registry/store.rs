@@ -7,6 +7,7 @@ mod brokers;
 mod copy;
 mod driver;
 mod metrics;
+mod repair;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -65,6 +66,8 @@ pub(crate) struct SchemaStore {
     applying: DiskPool,
     copy: RwLock<LocalCopy>,
     generation: AtomicU64,
+    /// Wakes the task that writes repairs.
+    has_changed: Notify,
     /// Why the copy is invalid.
     halt: OnceLock<String>,
     /// The origin of [`SchemaStore::now_ms`].
@@ -117,6 +120,7 @@ impl SchemaStore {
             deciding: pool("schema-decide", DECIDING_THREADS.0),
             applying: pool("schema-apply", 1),
             generation: AtomicU64::new(0),
+            has_changed: Notify::new(),
             halt: OnceLock::new(),
             created: Instant::now(),
             lease_end_ms: AtomicI64::new(i64::MIN),
@@ -214,6 +218,14 @@ impl SchemaStore {
         if let Some(response) = self.look_up(&admitted.request, &*admitted.authorizer) {
             return Ok(response);
         }
+        self.decide_and_write(Some(admitted)).await
+    }
+
+    /// Without a request, it writes only repairs.
+    async fn decide_and_write(
+        self: &Arc<Self>,
+        admitted: Option<Arc<Admitted>>,
+    ) -> Result<Response, Failure> {
         let prepared = self.decide(admitted.clone()).await?;
         let Some(proposal) = prepared.proposal else { return Ok(prepared.response) };
         let (done, response) = oneshot::channel();
@@ -231,8 +243,11 @@ impl SchemaStore {
         supervise::catch(|| copy.registry.decide(request, authorizer, wall_ms()).response)
     }
 
-    async fn decide(self: &Arc<Self>, admitted: Arc<Admitted>) -> Result<Prepared, Failure> {
-        let work = move |copy: &LocalCopy| copy.prepare(&admitted.request, &*admitted.authorizer);
+    async fn decide(self: &Arc<Self>, admitted: Option<Arc<Admitted>>) -> Result<Prepared, Failure> {
+        let work = move |copy: &LocalCopy| match admitted {
+            Some(admitted) => copy.prepare(&admitted.request, &*admitted.authorizer),
+            None => copy.prepare_repair(),
+        };
         self.on_worker(work).await.map(|(prepared, _)| prepared)
     }
 

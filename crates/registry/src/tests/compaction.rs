@@ -124,6 +124,11 @@ fn run(seed: u64, has_foreign_writes: bool) -> usize {
             true => run.write_foreign(),
             false => run.write(),
         }
+        if run.is_foreign && run.random.one_in(4) {
+            run.rig.repair();
+            run.is_foreign = false;
+        }
+        assert!(has_foreign_writes || run.rig.registry.repair().records.is_empty(), "seed {seed}");
         run.check_ids(seed);
         if !run.is_foreign {
             ends.extend(

@@ -251,3 +251,21 @@ fn an_invalid_key_reserves_an_id_only_if_it_may_be_that_of_a_schema() {
     rig.foreign(r#"{"keytype":"SCHEMA","subj"#, r#"{"id":41}"#);
     rig.run(&[("POST /subjects/s/versions", avro("a"), ok!({ "id": 42 }))]);
 }
+
+#[test]
+fn a_repair_needs_no_request() {
+    let large = json!({ "schema": json!({ "type": "int", "doc": "d".repeat(600_000) }).to_string() });
+    for (body, foreign, expected) in
+        [(avro("a"), "garbage", ok!({})), (large, "garbage", ok!({})), (avro("a"), "", error(40403))]
+    {
+        let mut rig = Rig::new();
+        rig.run(&[("POST /subjects/s/versions", body, ok!({ "id": 1 }))]);
+        rig.foreign(&key("s", 1), foreign);
+        rig.repair();
+        rig.compact_and_restart();
+        rig.run(&[
+            ("GET /schemas/ids/1", NONE, expected),
+            ("POST /subjects/t/versions", avro("b"), ok!({ "id": 2 })),
+        ]);
+    }
+}

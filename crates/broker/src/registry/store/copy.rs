@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla_records::{BatchBuilder, Compression, Decompressor, Entry, EntryError, NewRecord};
 use ottla_registry::consistency::{Failure, Position, Proposal, Reply, digest};
-use ottla_registry::{Authorizer, Registry, Request, Response};
+use ottla_registry::{Authorizer, Decision, Registry, Request, Response};
 use ottla_schemas::Compatibility;
 
 use crate::lifecycle::clock::wall_ms;
@@ -32,8 +32,15 @@ impl LocalCopy {
     }
 
     pub(super) fn prepare(&self, request: &Request, authorizer: &dyn Authorizer) -> Prepared {
+        self.encode(self.registry.decide(request, authorizer, wall_ms()))
+    }
+
+    pub(super) fn prepare_repair(&self) -> Prepared {
+        self.encode(self.registry.repair())
+    }
+
+    fn encode(&self, decision: Decision) -> Prepared {
         let now_ms = wall_ms();
-        let decision = self.registry.decide(request, authorizer, now_ms);
         let proposal = Proposal::of(&decision, self.position);
         if proposal.is_none() {
             return Prepared { response: decision.response, proposal, batch: Bytes::new() };

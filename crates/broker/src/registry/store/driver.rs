@@ -16,13 +16,13 @@ use uuid::Uuid;
 
 use super::brokers::Brokers;
 use super::copy::{LocalCopy, Prepared};
-use super::{Admitted, SchemaStore, stopping, topic};
+use super::{Admitted, SchemaStore, repair, stopping, topic};
 use crate::alarms::Alarm;
 use crate::lifecycle::supervise::Supervised;
 
 /// The most commands that are handled between two polls.
 const COMMANDS_PER_POLL: usize = 1024;
-const NAME: &str = "schema registry's store";
+pub(super) const NAME: &str = "schema registry's store";
 
 /// The result of a read barrier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,8 @@ pub(super) enum Freshness {
 
 /// A write and its latest decision. It goes on if its client disconnects.
 pub(super) struct Write {
-    pub(super) admitted: Arc<Admitted>,
+    /// `None` if it has only repairs.
+    pub(super) admitted: Option<Arc<Admitted>>,
     pub(super) prepared: Prepared,
     pub(super) done: oneshot::Sender<Result<Response, Failure>>,
 }
@@ -80,6 +81,7 @@ pub(super) fn spawn(
         match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => {
                 runtime.spawn(lifecycle.pause().hold());
+                runtime.spawn(repair::run(driver.store.clone()));
                 runtime.block_on(driver.run(received));
                 // A DNS lookup may hang.
                 runtime.shutdown_background();
@@ -242,6 +244,8 @@ async fn change(
     let changed = store.applying.call(move || {
         let mut copy = shared.copy.write();
         shared.generation.fetch_add(1, Ordering::SeqCst);
+        // The woken task waits for the lock.
+        shared.has_changed.notify_one();
         change(&mut copy)
     });
     changed.await.map_err(|_| Reply::Refused(stopping()))

@@ -11,7 +11,11 @@ use ottla_log::fs::{Disk, RealDisk};
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::decide::Bootstrap;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla_protocol::messages::{DeleteTopicsRequest, FindCoordinatorRequest, JoinGroupRequest};
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{
+    DeleteTopicsRequest, FindCoordinatorRequest, JoinGroupRequest, ProduceRequest,
+};
+use ottla_protocol::wire::Records;
 use ottla_records::{BatchBuilder, NewRecord};
 use ottla_registry::Operation;
 use ottla_registry::consistency::Reply;
@@ -253,4 +257,20 @@ fn an_unreadable_batch_is_refused_with_its_offset_and_a_remedy() {
     let Reply::Refused(Failure { message, .. }) = copy.apply(&bytes) else { panic!("it was not refused") };
     assert!(message.contains("offset 0") && message.contains("tombstone"), "{message}");
     assert_eq!(copy.position.offset, 0);
+}
+
+#[test]
+fn garbage_under_the_key_of_a_schema_is_repaired_without_a_request() {
+    let cluster = start(1);
+    cluster.register(0, "s", &schema("A"));
+    let garbage = batch(r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#, "garbage");
+    let partition_data =
+        vec![PartitionProduceData { index: 0, records: Some(Records::Bytes(garbage.into())) }];
+    let topic_data =
+        vec![TopicProduceData { name: "_schemas".to_owned(), topic_id: Uuid::nil(), partition_data }];
+    let request = ProduceRequest { acks: -1, timeout_ms: 60_000, topic_data, ..Default::default() };
+    let response = cluster.runtime.block_on(cluster.connect().call_at(9, &request)).unwrap();
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    until("a tombstone and the schema follow", || cluster.store(0).copy.read().position.offset == 4);
+    assert!(cluster.store(0).copy.read().registry.repair().records.is_empty());
 }
