@@ -2,6 +2,8 @@
 //!
 //! A pattern is matched in linear time unless it has look-around or back references. Those backtrack up to a limit.
 
+mod width;
+
 use std::collections::HashSet;
 
 use jsonschema::{Draft, PatternOptions, ValidationOptions};
@@ -15,6 +17,8 @@ const MAX_AUTOMATA: usize = 2_000;
 const MAX_AUTOMATON_BYTES: usize = 4 << 20;
 const MAX_TOTAL_BYTES: usize = 64 << 20;
 const MAX_BACKTRACKING_STEPS: usize = 10_000;
+/// One step advances this many states of an automaton by one byte.
+const STATES_PER_STEP: usize = 8;
 
 /// Returns the library's options for the schemas that are derived from a graph.
 pub(super) fn options(graph: &Graph) -> Result<ValidationOptions<'static>, String> {
@@ -43,11 +47,35 @@ pub(super) fn backtracks(pattern: &str) -> bool {
         })
 }
 
-/// The cost of matching a text.
-pub(super) fn steps(text: &str, backtracks: bool) -> usize {
-    match backtracks {
-        // Each attempt can scan the rest of the text.
-        true => 200 + text.len() * (1 + text.len().min(MAX_BACKTRACKING_STEPS) / 256),
-        false => 1 + text.len() / 4,
+/// The cost of applying some patterns to one text.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Cost {
+    /// The sum of the widths, each plus one, of the patterns that match in linear time, and of the others.
+    widths: [usize; 2],
+    backtracking: usize,
+}
+
+impl Cost {
+    pub(super) fn of<'a>(patterns: impl IntoIterator<Item = &'a str>) -> Cost {
+        let mut cost = Cost::default();
+        for pattern in patterns {
+            let kind = usize::from(backtracks(pattern));
+            cost.widths[kind] = cost.widths[kind].saturating_add(1 + width::of(pattern));
+            cost.backtracking += kind;
+        }
+        cost
+    }
+
+    /// The steps of one pass of each pattern over a text.
+    pub(super) fn scan(&self, text: &str) -> usize {
+        self.widths[0].saturating_add(self.widths[1]).saturating_mul(text.len() + 1) / STATES_PER_STEP
+    }
+
+    /// The steps of matching a text.
+    pub(super) fn steps(&self, text: &str) -> usize {
+        // Each attempt of a pattern that backtracks can scan the rest of the text.
+        let rescanned = text.len().saturating_mul(text.len().min(MAX_BACKTRACKING_STEPS) / 256);
+        let rescans = self.widths[1].saturating_mul(rescanned) / STATES_PER_STEP;
+        self.scan(text) + rescans + 200 * self.backtracking
     }
 }

@@ -224,3 +224,18 @@ fn validation_has_limits_on_work_and_stack() {
 fn mutated_schemas_and_records_never_panic() {
     survives_mutations(Json, ORDER, imports(), JSON.into(), JSON);
 }
+
+#[test]
+fn a_pattern_is_charged_for_its_width_and_the_length_of_the_text() {
+    let check = |pattern: &str, length: usize| {
+        parse(&json!({"pattern": pattern})).validate(format!("\"{}\"", "ab".repeat(length / 2)).as_bytes())
+    };
+    for pattern in ["[ab]*a[ab]{2000}c", "[ab]*a[ab]{200}c", "(?=[ab]*a[ab]{2000}c)"] {
+        assert_fails(check(pattern, 900_000), "limit on the work");
+    }
+    let base64 = "^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$";
+    for pattern in ["^[a-z]+$", base64] {
+        assert_eq!(check(pattern, (4 << 20) - 4), Ok(()), "{pattern}");
+    }
+    assert_eq!(check("^[a-z]{1,10000}$", 10_000), Ok(()));
+}

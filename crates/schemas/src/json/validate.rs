@@ -22,6 +22,8 @@ const MAX_IN_PLACE_WEIGHT: usize = 1_000_000;
 /// A payload may take this many steps, plus the weight of the schema, plus [`STEPS_PER_BYTE`] for each byte.
 const BASE_STEPS: usize = 100_000;
 const STEPS_PER_BYTE: usize = 100;
+/// The steps that patterns may take to scan one payload, whatever its size.
+const MAX_SCAN_STEPS: usize = 12 << 20;
 const MAX_STACK_BYTES: usize = 512 << 10;
 /// The library explains a failed `anyOf` with all errors of all branches. This bounds their memory.
 const MAX_EXPLANATION_BYTES: usize = 64 << 20;
@@ -31,12 +33,12 @@ const METER: &str = "x-meter";
 /// What the validation on this thread may still use.
 #[derive(Clone, Copy)]
 enum Allowance {
-    Left { steps: usize, stack_start: usize },
+    Left { steps: usize, scans: usize, stack_start: usize },
     Exceeded(&'static str),
 }
 
 thread_local! {
-    static ALLOWANCE: Cell<Allowance> = const { Cell::new(Allowance::Left { steps: 0, stack_start: 0 }) };
+    static ALLOWANCE: Cell<Allowance> = const { Cell::new(Allowance::Left { steps: 0, scans: 0, stack_start: 0 }) };
 }
 
 pub(super) struct Validator {
@@ -95,7 +97,7 @@ impl Validator {
 }
 
 fn metered<T>(steps: usize, validate: impl FnOnce() -> T) -> Result<T, &'static str> {
-    ALLOWANCE.set(Allowance::Left { steps, stack_start: stack_position() });
+    ALLOWANCE.set(Allowance::Left { steps, scans: MAX_SCAN_STEPS, stack_start: stack_position() });
     let result = validate();
     match ALLOWANCE.get() {
         Allowance::Left { .. } => Ok(result),
@@ -113,17 +115,14 @@ fn stack_position() -> usize {
 #[derive(Clone, Copy)]
 struct Meter {
     weight: usize,
-    /// The patterns that match in linear time, and the others.
-    patterns: [usize; 2],
+    patterns: pattern::Cost,
     has_unique_items: bool,
 }
 
 impl Meter {
     fn of(node: &Node) -> Meter {
-        let mut patterns = [0, 0];
-        for one in node.pattern_properties.keys().chain(&node.pattern) {
-            patterns[usize::from(pattern::backtracks(one))] += 1;
-        }
+        let patterns =
+            pattern::Cost::of(node.pattern_properties.keys().chain(&node.pattern).map(String::as_str));
         // The library finds a string among many others by its hash.
         let hashed = node.values.as_ref().filter(|values| values.iter().all(|value| value.starts_with('"')));
         let weight = 1 + node.weight - hashed.map_or(0, |values| values.len());
@@ -131,19 +130,22 @@ impl Meter {
     }
 
     fn steps(&self, value: &Value) -> usize {
-        let [linear, others] = self.patterns;
-        let text = |text: &String| {
-            let matching = linear * pattern::steps(text, false) + others * pattern::steps(text, true);
-            1 + text.len() / BYTES_PER_STEP + matching
+        let texts = over_texts(value, |text| 1 + text.len() / BYTES_PER_STEP + self.patterns.steps(text));
+        let items = match value {
+            Value::Array(_) if self.has_unique_items => size(value),
+            Value::Array(items) => items.len(),
+            _ => 0,
         };
-        self.weight
-            + match value {
-                Value::String(string) => text(string),
-                Value::Array(_) if self.has_unique_items => size(value),
-                Value::Array(items) => items.len(),
-                Value::Object(members) => members.keys().map(text).sum(),
-                _ => 0,
-            }
+        texts.saturating_add(self.weight + items)
+    }
+}
+
+/// Adds up the cost of the texts that patterns apply to: a string, or the names of an object's members.
+fn over_texts(value: &Value, cost: impl Fn(&str) -> usize) -> usize {
+    match value {
+        Value::String(text) => cost(text),
+        Value::Object(members) => members.keys().map(|name| cost(name)).fold(0, usize::saturating_add),
+        _ => 0,
     }
 }
 
@@ -153,12 +155,13 @@ impl<'i> Keyword<'i> for Meter {
     }
 
     fn is_valid(&self, value: &'i Value) -> bool {
-        let Allowance::Left { steps, stack_start } = ALLOWANCE.get() else { return false };
-        let allowance = match steps.checked_sub(self.steps(value)) {
+        let Allowance::Left { steps, scans, stack_start } = ALLOWANCE.get() else { return false };
+        let scans = scans.checked_sub(over_texts(value, |text| self.patterns.scan(text)));
+        let allowance = match steps.checked_sub(self.steps(value)).zip(scans) {
             _ if stack_start.abs_diff(stack_position()) > MAX_STACK_BYTES => {
                 Allowance::Exceeded("the value and its schema are nested too deeply to validate")
             }
-            Some(steps) => Allowance::Left { steps, stack_start },
+            Some((steps, scans)) => Allowance::Left { steps, scans, stack_start },
             None => Allowance::Exceeded("validating the value exceeds the limit on the work for one record"),
         };
         ALLOWANCE.set(allowance);

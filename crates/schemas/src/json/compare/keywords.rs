@@ -235,8 +235,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn matches(&mut self, graph: &Graph, pattern: &'a str, name: &str) -> Checked<bool> {
-        self.budget
-            .spend(pattern.len() / BYTES_PER_STEP + pattern::steps(name, pattern::backtracks(pattern)))?;
+        self.budget.spend(pattern.len() / BYTES_PER_STEP + 1 + pattern::Cost::of([pattern]).steps(name))?;
         if !self.patterns.contains_key(pattern) {
             self.budget.spend(STEPS_PER_PATTERN)?;
             let compiled = pattern::options(graph)?.build(&json!({"pattern": pattern}));
