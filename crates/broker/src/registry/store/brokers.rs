@@ -8,11 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_client::{Backoff, Connection, Peer, Peers};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::{DescribeGroupsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest};
+use ottla_protocol::messages::{
+    DescribeConfigsRequest, DescribeGroupsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest,
+};
 use ottla_protocol::wire::{Records, Request};
 use ottla_registry::consistency::{Failure, Position, Reply, Route, may_be_writer};
 
@@ -175,6 +178,28 @@ impl Brokers {
     pub(super) async fn knows_topic(&self, broker: i32) -> bool {
         let found = self.list_offset((broker, -1), DEBUGGER, LATEST).await;
         found.is_ok_and(|it| it.error_code == 0 || it.error_code == ErrorCode::NotLeaderOrFollower.code())
+    }
+
+    /// Returns the topic of a broker's registry, if its response shows one.
+    pub(super) async fn configured_topic(&self, broker: i32) -> Option<String> {
+        const BROKER_RESOURCE: i8 = 4;
+        const TOPIC: &str = "ottla.schema.registry.topic";
+        const LISTENER: &str = "ottla.schema.registry.listener";
+        let resource = DescribeConfigsResource {
+            resource_type: BROKER_RESOURCE,
+            resource_name: broker.to_string(),
+            configuration_keys: Some(vec![TOPIC.to_owned(), LISTENER.to_owned()]),
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let response = self.call((&self.writes, QUERY_TIMEOUT), broker, &request).await.ok()?;
+        let configs = only(response.results).ok()?.configs;
+        let find = |key: &str| configs.iter().find(|config| config.name == key);
+        if let Some(config) = find(TOPIC) {
+            return config.value.clone();
+        }
+        // A key that is not set is not listed, as on a broker without the registry. Only a listener tells them apart.
+        let listener = find(LISTENER)?.value.as_deref()?;
+        (!listener.eq_ignore_ascii_case("off")).then(|| "_schemas".to_owned())
     }
 
     async fn offset(&self, route: Route, replica_id: i32, timestamp: i64) -> Result<i64, Reply> {

@@ -220,7 +220,7 @@ impl Driver {
                 (Call::HighWatermark(route), _) => brokers.high_watermark(route).await.map(Reply::Offset),
                 (Call::Confirm(route), _) => brokers.confirm(route).await,
                 (Call::ConfirmAbsence, _) => topic::confirm_absence(&store, &brokers).await,
-                (Call::CreateTopic, _) => topic::create(&store).await,
+                (Call::CreateTopic, _) => topic::create(&store, &brokers).await,
                 (Call::CheckGroup, _) => brokers.check_group(&store.settings.group_id).await,
                 (Call::Decide(request), Some((admitted, _))) => match store.decide(admitted).await {
                     Ok(prepared) => return drop(commands.send(Command::Decided(id, request, prepared))),

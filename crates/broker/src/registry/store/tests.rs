@@ -51,6 +51,12 @@ impl Drop for Cluster {
 }
 
 fn start(count: usize) -> Cluster {
+    start_with(&vec![""; count])
+}
+
+/// Starts a node for each text of further settings.
+fn start_with(settings: &[&str]) -> Cluster {
+    let count = settings.len();
     let bind = || TcpListener::bind("127.0.0.1:0").unwrap();
     let sockets: Vec<_> = (0..count).map(|_| [bind(), bind()]).collect();
     let address = |id: usize, listener: usize| sockets[id][listener].local_addr().unwrap();
@@ -70,11 +76,12 @@ fn start(count: usize) -> Cluster {
                  listeners=PLAINTEXT://{},CONTROLLER://{}\nlog.dirs={}\noffsets.topic.replication.factor={count}\n\
                  offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n\
                  broker.session.timeout.ms=4000\nbroker.heartbeat.interval.ms=500\n\
-                 ottla.schema.registry.compatibility.level=NONE\nottla.policy.partitions.min=2\n",
+                 ottla.schema.registry.compatibility.level=NONE\nottla.policy.partitions.min=2\n{}",
                 voters.join(","),
                 address(id, 0),
                 address(id, 1),
-                dir.display()
+                dir.display(),
+                settings[id]
             );
             NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config
         })
@@ -273,4 +280,16 @@ fn garbage_under_the_key_of_a_schema_is_repaired_without_a_request() {
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     until("a tombstone and the schema follow", || cluster.store(0).copy.read().position.offset == 4);
     assert!(cluster.store(0).copy.read().registry.repair().records.is_empty());
+}
+
+#[test]
+fn a_broker_that_lacks_the_name_of_the_topic_creates_no_second_one() {
+    let custom = "ottla.schema.registry.topic=schemas";
+    let cluster = start_with(&[custom, custom, ""]);
+    assert_eq!(cluster.register(0, "s", &schema("A")), 1);
+    let active = || cluster.store(2).replicas.image().brokers.values().filter(|it| it.is_active()).count();
+    until("all brokers are active", || active() == 3);
+    let (status, body) = cluster.send(2, "POST", "/subjects/t/versions", &schema("B"));
+    assert!(status == 500 && body.to_string().contains("uses the topic schemas"), "{body}");
+    assert!(cluster.store(2).replicas.image().topics.by_name("_schemas").is_none());
 }

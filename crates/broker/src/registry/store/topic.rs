@@ -1,10 +1,12 @@
 //! The registry's topic: its metadata, its creation, and the check that it does not exist.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_registry::consistency::{Failure, Reply, Topic};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::info;
 
@@ -16,6 +18,8 @@ use crate::partition::ReplicaManager;
 const MIN_DELETE_RETENTION_MS: i64 = 600_000;
 /// How long another broker has to contradict the controller.
 const WITNESS_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the other brokers have to name their topic.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the topic as the node's metadata shows it.
 pub(super) fn describe(replicas: &ReplicaManager, name: &str) -> Option<Topic> {
@@ -91,7 +95,31 @@ pub(super) async fn confirm_absence(store: &SchemaStore, brokers: &Brokers) -> R
     }
 }
 
-pub(super) async fn create(store: &SchemaStore) -> Result<Reply, Reply> {
+/// Fails if another broker is known to use another topic. A second topic would give out the same IDs again.
+async fn check_agreement(store: &SchemaStore, brokers: &Arc<Brokers>) -> Result<(), Reply> {
+    let (image, name, mut asked) = (store.replicas.image(), &store.settings.topic, JoinSet::new());
+    for broker in image.brokers.values() {
+        let (id, brokers) = (broker.id, brokers.clone());
+        if broker.is_active() && id != store.replicas.node_id() {
+            asked.spawn(async move { (id, timeout(AGREEMENT_TIMEOUT, brokers.configured_topic(id)).await) });
+        }
+    }
+    while let Some(response) = asked.join_next().await {
+        if let Ok((id, Ok(Some(other)))) = response
+            && other != *name
+        {
+            let message = format!(
+                "{name} was not created, because the schema registry of broker {id} uses the topic {other}; set \
+                 ottla.schema.registry.topic to the same value on every broker"
+            );
+            return Err(refused(Failure::STORE, message));
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn create(store: &SchemaStore, brokers: &Arc<Brokers>) -> Result<Reply, Reply> {
+    check_agreement(store, brokers).await?;
     let (name, replicas) = (&store.settings.topic, store.replicas.config().groups.offsets_replication_factor);
     let configs = [
         ("cleanup.policy", "compact".to_owned()),
