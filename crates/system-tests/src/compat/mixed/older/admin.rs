@@ -85,8 +85,10 @@ impl<'a> Admin<'a> {
         let file = self.dir.join(format!("{user}.properties"));
         fs::write(&file, self.properties(user))?;
         let mut words = line.split(' ');
-        let mut tool = O.program(words.next().context("a tool")?)?;
-        tool.args(["--bootstrap-server", bootstrap, "--command-config"]).arg(file).args(words);
+        let name = words.next().context("a tool")?;
+        let flag = if name.starts_with("kafka-") { "--bootstrap-server" } else { "--bootstrap" };
+        let mut tool = O.program(name)?;
+        tool.args([flag, bootstrap, "--command-config"]).arg(file).args(words);
         Ok(tool)
     }
 
