@@ -272,7 +272,7 @@ const SAMPLES = [
     source: jsonSchema({ type: 'object', properties: { count: { $ref: 'count.json' } } }),
     payload: Buffer.from('{"count":3}'),
     json: '{"count":3}',
-    mismatch: ['{"count":"3"}', 'type integer (at count)'],
+    mismatch: ['{"count":"3"}', 'type "integer" (at /count)'],
   },
 ] as const;
 
