@@ -80,7 +80,7 @@ impl Content {
     }
 
     /// Whether a later record with this ID has the same schema. When Karapace writes a record for a known ID, it prints the
-    /// text anew and leaves out the annotations.
+    /// text in its own way and leaves out the annotations.
     pub(crate) fn is_same_as(&self, other: &Content) -> bool {
         let json = |content: &Content| serde_json::from_str::<Value>(&content.text).ok();
         fn tokens(content: &Content) -> impl Iterator<Item = u8> {

@@ -10,7 +10,7 @@ const PLAIN_IN_JSON: Range<i64> = -7..21;
 /// The same for Avro. It is the range of Java's `Double.toString`, which Avro's own printer uses.
 const PLAIN_IN_AVRO: Range<i64> = -3..7;
 
-/// Prints valid JSON text anew. Numbers keep all their digits.
+/// Reformats valid JSON text. Numbers keep all their digits.
 pub(crate) fn reprint(text: &str, is_sorted: bool) -> String {
     // The parser would round long numbers, so it gets their indexes instead.
     let (mut indexed, mut numbers) = (String::with_capacity(text.len()), Vec::new());

@@ -14,7 +14,7 @@ pub(crate) const USUAL_NAMES: [&str; 3] = ["file", "dir", "env"];
 /// Substrings that suggest that a key holds a secret.
 pub(crate) const SECRET_WORDS: [&str; 5] = ["credential", "jaas", "pass", "pw", "secret"];
 
-/// Returns whether a key holds a secret. The keys of plug-ins are not in the key table, and are judged by their names.
+/// Returns whether a key holds a secret. The keys of plug-ins are not in the key table, and are recognized by their names.
 pub(crate) fn holds_secret(key: &str) -> bool {
     let base = listener_base(key).unwrap_or(key);
     match node_key(base) {

@@ -211,7 +211,7 @@ fn check_in_place(graph: &Graph) -> Result<(), String> {
     }
 
     let mut known = vec![None; graph.nodes.len()];
-    // The library collects the evaluated members anew for each of these keywords.
+    // The library collects the evaluated members again for each of these keywords.
     let mut collected = 0usize;
     for (id, node) in graph.nodes.iter().enumerate() {
         let (_, weight) = measure(graph, id, 0, &mut known).ok_or_else(|| {
