@@ -52,7 +52,9 @@ impl<'a> Call<'a> {
             }
             (true, false) => {
                 self.remove_versions(&[found], batch)?;
-                if self.state.versions(subject).nth(1).is_none() {
+                // The request names one version, so it permits no deletion of those that could not be read.
+                let has_skipped = self.state.skipped.range(Place::range(subject)).next().is_some();
+                if self.state.versions(subject).nth(1).is_none() && !has_skipped {
                     self.remove_rest_of(subject, batch);
                 }
             }

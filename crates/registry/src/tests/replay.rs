@@ -200,6 +200,20 @@ fn skipped_records_keep_their_id_and_version() {
 }
 
 #[test]
+fn deleting_a_version_leaves_the_unreadable_ones() {
+    let mut rig = Rig::new();
+    rig.foreign(&key("s", 1), r#"{"id":41,"schema":"\"int\"","ruleSet":[[]]}"#);
+    rig.run(&[
+        ("POST /subjects/s/versions", avro("a"), ok!({ "version": 2 })),
+        ("DELETE /subjects/s/versions/2", NONE, ok!(2)),
+        ("DELETE /subjects/s/versions/2?permanent=true", NONE, ok!(2)),
+    ]);
+    rig.compact_and_restart();
+    let records = rig.records_from(0);
+    assert!(records.iter().any(|it| it.contains(&key("s", 1)) && it.contains("ruleSet")), "{records:?}");
+}
+
+#[test]
 fn the_next_write_repairs_what_compaction_would_change() {
     let live = || value("s", 1, 5, avro("a"));
     let delete = r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}"#.to_owned();
