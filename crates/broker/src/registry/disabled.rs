@@ -1,4 +1,4 @@
-//! Stands in for the schema registry in a build without the feature `schema-registry`.
+//! Replaces the schema registry in a build without the feature `schema-registry`.
 
 mod verdict;
 

@@ -394,7 +394,7 @@ mod tests {
         assert_eq!(std::fs::read_dir(file.with_file_name("data")).unwrap().count(), before);
     }
 
-    /// Checks `file` while a shell stands in for the JVM. Returns the blocking findings.
+    /// Checks `file` while a shell imitates the JVM. Returns the blocking findings.
     #[cfg(target_os = "linux")]
     fn beside_a_node(file: &Path, options: &[&str], variables: &[(&str, &str)], rest: &[&str]) -> String {
         use std::io::Read as _;
