@@ -419,7 +419,9 @@ fn slow_pipes_are_not_waited_for(dev: &Dev) -> Result<()> {
 fn health_checks_agree(dev: &Dev) -> Result<()> {
     dev.output_text(&["topic", "create", "strict", "-r", "1", "-c", "min.insync.replicas=2"], b"")?;
     dev.output_text(&["produce", "-t", "strict", "-X", "acks=all"], b"x\n")?;
-    ensure!(dev.output_text(&["health"], b"")? == "healthy\n");
+    // A notice about the machine's disk may follow.
+    let health = dev.output_text(&["health"], b"")?;
+    ensure!(health.lines().next() == Some("healthy") && !health.contains("replica"), "{health}");
     ensure!(dev.output_text(&["status"], b"")?.contains(": healthy\n"));
     ensure!(dev.output_text(&["doctor"], b"")?.contains("all is well"));
     Ok(())

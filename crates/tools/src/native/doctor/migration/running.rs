@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin::{Admin, ConfigEntry, ConfigResourceType};
 use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
-use ottla_client::overview::{Survey, View};
+use ottla_client::overview::{Health, Survey, View};
 use ottla_config::node::fault_tolerance;
 use ottla_config::older::check_stored_settings;
 use ottla_config::settings::Settings;
@@ -63,8 +63,11 @@ async fn check_cluster(findings: &mut Findings, cluster: &Cluster) -> Result<(),
     let Some(version) = check_features(findings, &versions) else { return Ok(()) };
     let survey =
         Survey::fetch(cluster).await.map_err(|error| format!("failed to describe the cluster: {error}"))?;
-    for (_, problem) in survey.problems() {
-        findings.block(format_args!("{problem}; a node can stop safely only in a healthy cluster"));
+    for (health, problem) in survey.problems() {
+        match health {
+            Health::Healthy => findings.warn(problem),
+            _ => findings.block(format_args!("{problem}; a node can stop safely only in a healthy cluster")),
+        }
     }
     let admin = Admin::new(cluster);
     let mut programs = BTreeMap::new();
