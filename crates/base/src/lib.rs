@@ -3,6 +3,7 @@
 pub mod cidr;
 pub mod clock;
 pub mod ids;
+pub mod import;
 pub mod mutant;
 pub mod random;
 pub mod sort;

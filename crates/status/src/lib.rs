@@ -2,6 +2,7 @@
 
 mod metrics;
 mod node;
+pub mod recovery;
 pub mod report;
 
 pub use metrics::{

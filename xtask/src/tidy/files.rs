@@ -46,6 +46,7 @@ const PURE: &[&str] = &[
     "security",
     "kerberos",
     "registry",
+    "import",
 ];
 const IMPURE: &[&str] = &[
     "Instant::now",

@@ -1,0 +1,241 @@
+//! The importer's requests to a partition, and their responses.
+//!
+//! They travel in a Produce request whose `acks` is [`ACKS`], which Apache Kafka and earlier releases reject. Each partition's
+//! `records` field holds a [`Request`]. If its error code is 0, the response's `error_message` holds a [`Report`].
+//! `docs/formats/import.md` describes both.
+
+use std::fmt;
+use std::str::FromStr;
+
+use bytes::{Buf, BufMut, Bytes};
+use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
+use uuid::Uuid;
+
+use crate::{PartitionPoint, Position};
+
+/// The `acks` of a Produce request that carries import requests.
+pub const ACKS: i16 = i16::from_be_bytes(*b"OI");
+const VERSION: u8 = 1;
+
+/// What a partition is asked to do. Every command may be repeated, or arrive late.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Command {
+    /// Changes nothing. Any replica responds, in any phase, and also for an ordinary topic.
+    Inspect,
+    /// In the phase `Copying`, appends batches unchanged if the leader's log ends at `end_offset`. The response waits until the
+    /// high watermark has reached the log end offset, as with `acks=all`, also if there are no batches.
+    Append {
+        /// Where the log must end.
+        end_offset: Offset,
+        /// Whole batches, in ascending order, with leader epochs below the leader's. There may be gaps before and between them.
+        batches: Vec<Bytes>,
+    },
+    /// In the phase `Copying`, tells any replica that no release goes back behind `end_offset`, so that it may compact and
+    /// upload the records before it. The leader also raises its log start offset, past the log end offset if necessary.
+    Advance {
+        /// The source's log start offset at that point.
+        log_start: Offset,
+        /// The end offset of a consistent point that is recorded durably.
+        end_offset: Offset,
+    },
+    /// In the phase `Truncating`, removes the leader's records from `end_offset` on. It is settled once all replicas have
+    /// done so, not only the ISR.
+    Truncate {
+        /// The new log end offset.
+        end_offset: Offset,
+    },
+    /// In the phase `Releasing`, brings the leader's log to the point: removes the copied batches after it, ends every open
+    /// transaction with a marker, and raises the log start offset. It is settled once every replica that can be elected has
+    /// exactly the leader's log.
+    Finish(PartitionPoint),
+}
+
+/// A command, and the import that it belongs to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Request {
+    /// The ID of the topic in the destination cluster.
+    pub topic_id: Uuid,
+    /// The owner that the topic's import state must have.
+    pub owner: String,
+    /// The command.
+    pub command: Command,
+}
+
+/// A request or report that cannot be decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the import message is malformed, or is from a newer release")]
+#[non_exhaustive]
+pub struct Malformed;
+
+impl From<bytes::TryGetError> for Malformed {
+    fn from(_: bytes::TryGetError) -> Malformed {
+        Malformed
+    }
+}
+
+impl Request {
+    /// Creates a request.
+    pub fn new(topic_id: Uuid, owner: impl Into<String>, command: Command) -> Request {
+        Request { topic_id, owner: owner.into(), command }
+    }
+
+    /// Returns the encoded request in pieces, which share the batches' memory.
+    pub fn encode(&self) -> Vec<Bytes> {
+        let (kind, offsets, rest): (u8, [Offset; 2], &[ProducerId]) = match &self.command {
+            Command::Inspect => (0, [0, 0], &[]),
+            Command::Append { end_offset, .. } => (1, [0, *end_offset], &[]),
+            Command::Advance { log_start, end_offset } => (2, [*log_start, *end_offset], &[]),
+            Command::Truncate { end_offset } => (3, [0, *end_offset], &[]),
+            Command::Finish(point) => (4, [point.log_start, point.end_offset], &point.commits),
+        };
+        let mut head = vec![VERSION, kind];
+        head.put_u128(self.topic_id.as_u128());
+        head.put_u32(self.owner.len() as u32);
+        head.put_slice(self.owner.as_bytes());
+        offsets.iter().chain(rest).for_each(|number| head.put_i64(*number));
+        let mut pieces = vec![Bytes::from(head)];
+        if let Command::Append { batches, .. } = &self.command {
+            pieces.extend(batches.iter().cloned());
+        }
+        pieces
+    }
+
+    /// Decodes a request. The batches of an append are one piece, and are not validated.
+    pub fn decode(mut bytes: Bytes) -> Result<Request, Malformed> {
+        let (version, kind) = (bytes.try_get_u8()?, bytes.try_get_u8()?);
+        let (topic_id, length) = (Uuid::from_u128(bytes.try_get_u128()?), bytes.try_get_u32()? as usize);
+        let owner = str::from_utf8(bytes.get(..length).ok_or(Malformed)?).map_err(|_| Malformed)?.to_owned();
+        bytes.advance(length);
+        let (log_start, end_offset) = (bytes.try_get_i64()?, bytes.try_get_i64()?);
+        if version != VERSION || !(0..=end_offset).contains(&log_start) || end_offset == Offset::MAX {
+            return Err(Malformed);
+        }
+        let command = match kind {
+            0 => Command::Inspect,
+            1 => Command::Append { end_offset, batches: vec![bytes] },
+            2 => Command::Advance { log_start, end_offset },
+            3 => Command::Truncate { end_offset },
+            4 => {
+                let mut point = PartitionPoint::new(log_start, end_offset);
+                while bytes.has_remaining() {
+                    point.commits.push(bytes.try_get_i64()?);
+                }
+                Command::Finish(point)
+            }
+            _ => return Err(Malformed),
+        };
+        Ok(Request { topic_id, owner, command })
+    }
+}
+
+/// The result of a command.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// The command is done. For `Truncate` and `Finish`, it is settled.
+    #[default]
+    Done,
+    /// `Truncate` or `Finish` is not settled yet, and must be repeated.
+    Unsettled,
+    /// `Append` appended nothing, because the log ends elsewhere or the leader epoch is too low.
+    Mismatch,
+    /// The topic's import state, as this broker knows it, does not allow the command.
+    WrongState,
+    /// The log cannot be brought to the offset: it ends before it, or records after it were compacted or uploaded.
+    Unreachable,
+}
+
+const VERDICTS: [Verdict; 5] =
+    [Verdict::Done, Verdict::Unsettled, Verdict::Mismatch, Verdict::WrongState, Verdict::Unreachable];
+
+/// A replica's state after a command.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Report {
+    /// The result of the command.
+    pub verdict: Verdict,
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The log end offset.
+    pub end_offset: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The leader epoch of the last batch; `None` if there is no batch, or it has no epoch.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The partition's current leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The log cannot be truncated below this offset, because it was compacted or uploaded up to there.
+    pub min_truncation: Offset,
+    /// A producer ID above those that the log's producer state has. Only `Finish` reports it.
+    pub next_producer_id: ProducerId,
+}
+
+impl Report {
+    /// Returns the end of the log.
+    pub fn position(&self) -> Position {
+        Position { offset: self.end_offset, last_epoch: self.last_epoch }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Report { log_start, end_offset, high_watermark, leader_epoch, .. } = self;
+        let (verdict, last_epoch) = (self.verdict as u8, self.last_epoch.unwrap_or(-1));
+        write!(f, "{verdict} {log_start} {end_offset} {high_watermark} {last_epoch} {leader_epoch} ")?;
+        write!(f, "{} {}", self.min_truncation, self.next_producer_id)
+    }
+}
+
+impl FromStr for Report {
+    type Err = Malformed;
+
+    /// Ignores the fields that a later release appends.
+    fn from_str(text: &str) -> Result<Report, Malformed> {
+        let mut words = text.split(' ');
+        let mut next = || words.next().and_then(|word| word.parse::<i64>().ok()).ok_or(Malformed);
+        let epoch = |number: i64| LeaderEpoch::try_from(number).map_err(|_| Malformed);
+        Ok(Report {
+            verdict: *usize::try_from(next()?).ok().and_then(|at| VERDICTS.get(at)).ok_or(Malformed)?,
+            log_start: next()?,
+            end_offset: next()?,
+            high_watermark: next()?,
+            last_epoch: Some(epoch(next()?)?).filter(|epoch| *epoch >= 0),
+            leader_epoch: epoch(next()?)?,
+            min_truncation: next()?,
+            next_producer_id: next()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_round_trip_and_short_ones_are_rejected() {
+        let point = PartitionPoint { commits: vec![7, 9], ..PartitionPoint::new(3, 8) };
+        for command in [
+            Command::Inspect,
+            Command::Append { end_offset: 5, batches: vec![Bytes::from_static(b"batch")] },
+            Command::Advance { log_start: 1, end_offset: 2 },
+            Command::Truncate { end_offset: 4 },
+            Command::Finish(point),
+        ] {
+            let request = Request::new(Uuid::from_u128(3), "mirror.dr", command);
+            let bytes = Bytes::from(request.encode().concat());
+            assert!((0..47).all(|length| Request::decode(bytes.slice(..length)).is_err()));
+            assert_eq!(Request::decode(bytes), Ok(request));
+        }
+    }
+
+    #[test]
+    fn reports_round_trip() {
+        for verdict in VERDICTS {
+            let report = Report { verdict, end_offset: 9, last_epoch: Some(2), ..Report::default() };
+            assert_eq!(format!("{report} 77").parse(), Ok(report));
+        }
+        assert_eq!("9 0 0 0 0 0 0 0".parse::<Report>(), Err(Malformed));
+    }
+}
