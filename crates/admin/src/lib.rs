@@ -1,10 +1,14 @@
 #![doc = include_str!("../README.md")]
 
 pub mod acl;
+pub mod backups;
+pub mod capture;
 mod configs;
 mod error;
 mod groups;
+pub mod import;
 mod log_dirs;
+pub mod mirrors;
 pub mod moves;
 pub mod not_found;
 pub mod quota;

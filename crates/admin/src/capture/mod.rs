@@ -1,0 +1,170 @@
+//! Reads a running cluster for a backup or a mirror: its batches, its topics, and consistent points.
+//!
+//! The source may be Ottla or Apache Kafka 3.3 and later. Nothing is written to it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::Cluster;
+use ottla_import::{PartitionId, Point, Position};
+use uuid::Uuid;
+
+use crate::Result;
+
+/// Selects topics by name. The coordinators' topics and those of tiered storage and mirrors are never selected.
+#[derive(Debug, Clone, Default)]
+pub struct TopicFilter {
+    _private: (),
+}
+
+impl TopicFilter {
+    /// Selects the names that match one of the comma-separated Java regular expressions of `include` as a whole, and none of
+    /// `exclude`. Without `include`, it selects the names that do not begin with `__`.
+    pub fn new(include: Option<&str>, exclude: Option<&str>) -> Result<TopicFilter> {
+        todo!("{include:?} {exclude:?}")
+    }
+
+    /// Returns whether the topic is selected.
+    pub fn matches(&self, name: &str) -> bool {
+        todo!("{name}")
+    }
+}
+
+/// The settings of a [`Capture`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct CaptureOptions {
+    /// The topics to read.
+    pub topics: TopicFilter,
+    /// The time between points.
+    pub point_interval: Duration,
+    /// The throttle for the topics' batches.
+    pub bytes_per_second: Option<u64>,
+    /// The `next_producer_id` of the last point of an earlier run.
+    pub next_producer_id: i64,
+}
+
+impl CaptureOptions {
+    /// Creates the settings for one point a second, without a throttle.
+    pub fn new(topics: TopicFilter) -> CaptureOptions {
+        CaptureOptions {
+            topics,
+            point_interval: Duration::from_secs(1),
+            bytes_per_second: None,
+            next_producer_id: 0,
+        }
+    }
+}
+
+/// A topic of the source.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceTopic {
+    /// Its ID.
+    pub id: Uuid,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The number of replicas of its first partition.
+    pub replication_factor: i16,
+    /// Its own settings, and those that decide what is kept and that it inherits from a changed broker default.
+    pub configs: BTreeMap<String, String>,
+}
+
+/// Where an earlier copy of a partition ends.
+// Exhaustive: these two decide whether the copy can be continued.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Resume {
+    /// Its end. The epoch is compared with the source's log.
+    pub position: Position,
+    /// The time of the last point that has the partition, or else the time at which the copy began.
+    pub current_at_ms: i64,
+}
+
+/// What a [`Capture`] has read.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum CaptureEvent {
+    /// All selected topics: the first event, and again after every change of a topic, its partitions or its settings. A topic
+    /// that is absent or has a new ID is no longer read. A new partition is read only after [`Capture::seek`].
+    Topics(BTreeMap<String, SourceTopic>),
+    /// Whole, committed batches with verified checksums, unchanged.
+    Batches {
+        /// Their partition.
+        partition: PartitionId,
+        /// Where the partition's previous event ended, or its seek position, or 0. The first batch may begin before or after it.
+        from: i64,
+        /// The batches.
+        batches: Bytes,
+        /// Their end.
+        end: Position,
+    },
+    /// The source's log starts at `to`, so reading continues there.
+    Skipped {
+        /// The partition.
+        partition: PartitionId,
+        /// As in `Batches`.
+        from: i64,
+        /// The log start offset.
+        to: i64,
+        /// True if retention or DeleteRecords has overtaken the copy. False if the copy only begins here.
+        is_gap: bool,
+    },
+    /// The source no longer has the copy's last records, as after an unclean election. The partition waits for a seek.
+    Diverged {
+        /// The partition.
+        partition: PartitionId,
+        /// The source's highest leader epoch up to the copy's last one, and its end. The logs agree at most up to there.
+        source: Position,
+    },
+    /// The copy of a compacted partition has lagged for longer than `delete.retention.ms`, and may have missed tombstones or
+    /// markers. The partition waits for a seek, which should begin a new copy.
+    Stale(PartitionId),
+    /// A point of the topics of the last `Topics` event, apart from ignored ones. Earlier events had all of its batches.
+    Point(Point),
+}
+
+/// Follows a source. It fetches only a bounded amount ahead of [`Capture::next`], and stops when it is dropped.
+#[derive(Debug)]
+pub struct Capture {
+    _private: (),
+}
+
+impl Capture {
+    /// Starts to follow the cluster, on the current runtime. A current-thread runtime is enough.
+    pub fn start(cluster: &Cluster, options: CaptureOptions) -> Capture {
+        todo!("{cluster:?} {options:?}")
+    }
+
+    /// Returns the next event. It is cancel safe. Failures are retried for ever and show in [`Capture::obstacle`], apart from
+    /// those that need the operator, such as a denied authorization.
+    pub async fn next(&mut self) -> Result<CaptureEvent> {
+        todo!()
+    }
+
+    /// Reads a partition after an earlier copy, or from its log start offset. No later event has anything that was read for it
+    /// before this call.
+    pub fn seek(&mut self, partition: &PartitionId, resume: Option<Resume>) {
+        todo!("{partition} {resume:?}")
+    }
+
+    /// Stops reading a topic, and leaves it out of the points, until one of its partitions gets a seek.
+    pub fn ignore(&mut self, topic: &str) {
+        todo!("{topic}")
+    }
+
+    /// Changes the throttle.
+    pub fn set_throttle(&mut self, bytes_per_second: Option<u64>) {
+        todo!("{bytes_per_second:?}")
+    }
+
+    /// Returns the partition's latest known high watermark at the source.
+    pub fn source_end(&self, partition: &PartitionId) -> Option<i64> {
+        todo!("{partition}")
+    }
+
+    /// Returns why there is no new point, if the last attempt has failed. It has no secrets.
+    pub fn obstacle(&self) -> Option<String> {
+        todo!()
+    }
+}
