@@ -504,6 +504,7 @@ pub fn effective_topic(
                 .or_else(|| at(Source::Cluster, &|name| cluster.get(name).cloned()))
                 .or_else(|| at(Source::File, &|name| file.settings().raw(name).map(str::to_owned)))
                 .unwrap_or_else(|| (key.default_text().map(str::to_owned), Source::Default));
+            let value = value.filter(|_| !key.is_sensitive());
             EffectiveConfig { name: key.name, value, source, is_sensitive: key.is_sensitive() }
         })
         .collect()

@@ -326,6 +326,9 @@ fn parse(key: &str, value: &str) -> Result<(Subject, Test), String> {
         let meant = suggest_topic_key(name).map(|meant| format!("; did you mean {meant}?"));
         return Err(format!("{name} is not a topic setting{}", meant.unwrap_or_default()));
     };
+    if setting.is_sensitive() {
+        return Err(format!("{name} is a secret, which a violation of the rule would reveal"));
+    }
     let test = match kind {
         "allowed" => Test::OneOf(allowed_values(setting, value)?),
         "min" => Test::AtLeast(bound(setting, value)?),

@@ -1,6 +1,7 @@
 //! Topic configuration (Kafka's `LogConfig`): topic overrides on top of broker defaults, and the validation
 //! for CreateTopics and AlterConfigs.
 
+pub mod mirror;
 mod remote;
 mod rules;
 mod schema_validation;

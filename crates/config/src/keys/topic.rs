@@ -62,6 +62,20 @@ keys! {
         "Records newer than this many ms are not compacted.";
     Int "min.insync.replicas" = "1", AtLeast(1.0), Medium, ClusterWide, Served,
         "Minimum ISR size for a produce request with acks=all to succeed.";
+    String internal "ottla.import" = null, Any, Medium, ClusterWide, Served,
+        "State of the restore or mirror that writes this topic, which is read-only while it is set. Ottla maintains it.";
+    String internal "ottla.mirror.exclude" = null, Any, Medium, ClusterWide, Served,
+        "On a mirror's own topic: pattern of the source topics that are not copied.";
+    String internal "ottla.mirror.source" = null, NonEmpty, Medium, ClusterWide, Served,
+        "On a mirror's own topic: bootstrap servers of the source cluster.";
+    Password internal "ottla.mirror.source.config" = null, Any, Medium, ClusterWide, Served,
+        "On a mirror's own topic: client properties for the connections to the source cluster.";
+    String internal "ottla.mirror.target" = null, Any, Medium, ClusterWide, Served,
+        "On a mirror's own topic: the state that the operator requested. ottla mirror sets it.";
+    Long internal "ottla.mirror.throttle" = null, AtLeast(0.0), Medium, ClusterWide, Served,
+        "On a mirror's own topic: maximum bytes per second that are read from the source cluster.";
+    String internal "ottla.mirror.topics" = null, Any, Medium, ClusterWide, Served,
+        "On a mirror's own topic: pattern of the source topics that are copied.";
     String internal "ottla.schema.validation.key" = "none", OneOf(&["none", "id", "payload"]), Medium, ClusterWide, Served,
         "Like ottla.schema.validation.value, for keys and the subject TOPIC-key.";
     String internal "ottla.schema.validation.value" = "none", OneOf(&["none", "id", "payload"]), Medium, ClusterWide, Served,

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
+use ottla_base::import::{ImportState, STATE_KEY};
+
 use super::{
     Overrides, Reader, RemoteRules, SchemaValidation, TopicConfig, default_value, schema_validation,
 };
@@ -27,6 +29,8 @@ pub struct TopicRules {
     pub schema_validation: [SchemaValidation; 2],
     /// Whether a setting that governs deletion cannot be read, so that nothing may be deleted or compacted.
     pub is_deletion_suspended: bool,
+    /// `ottla.import`, or its text if that is invalid.
+    import: Option<Box<Result<ImportState, String>>>,
 }
 
 impl TopicRules {
@@ -52,6 +56,19 @@ impl TopicRules {
         Ok(TopicRules::of_values(&value))
     }
 
+    /// Returns the state of the import that writes the topic, or the text of `ottla.import` if this version cannot read it.
+    /// The topic is read-only for clients in both cases.
+    #[must_use]
+    pub fn import(&self) -> Option<Result<&ImportState, &str>> {
+        self.import.as_deref().map(|state| state.as_ref().map_err(String::as_str))
+    }
+
+    /// Returns these rules with another import state.
+    #[must_use]
+    pub fn with_import(self, state: Option<ImportState>) -> TopicRules {
+        TopicRules { import: state.map(|state| Box::new(Ok(state))), ..self }
+    }
+
     pub(super) fn of_values(value: &dyn Fn(&str) -> Option<Value>) -> TopicRules {
         TopicRules::read(TopicConfig::read(value), value)
     }
@@ -63,6 +80,9 @@ impl TopicRules {
             config,
             schema_validation: schema_validation::read(&read),
             is_deletion_suspended: false,
+            import: value(STATE_KEY)
+                .map(|text| text.to_java())
+                .map(|text| Box::new(text.parse::<ImportState>().map_err(|_| text))),
             max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
             takes_dead_letters: read.boolean("errors.deadletterqueue.group.enable"),
         }

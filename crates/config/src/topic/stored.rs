@@ -136,6 +136,16 @@ mod tests {
     }
 
     #[test]
+    fn an_unreadable_import_state_is_not_an_absent_one() {
+        assert_eq!(read("", "").0.import(), None);
+        assert_eq!(read("", "retention.ms=5").0.import(), None);
+        assert_eq!(read("", "ottla.import=later/a").0.import(), Some(Err("later/a")));
+        assert_eq!(read("", "ottla.import=").0.import(), Some(Err("")));
+        let text = "copying/mirror.dr/AAAAAAAAAAAAAAAAAAAACQ";
+        assert_eq!(read("", &format!("ottla.import={text}")).0.import(), Some(Ok(&text.parse().unwrap())));
+    }
+
+    #[test]
     fn an_unreadable_schema_validation_is_the_strictest() {
         use crate::SchemaValidation::{Id, None, Payload};
         assert_eq!(read("", "").0.schema_validation, [None, None]);
