@@ -13,6 +13,7 @@ pub mod moves;
 pub mod not_found;
 pub mod quota;
 mod reassignments;
+mod recovery;
 #[cfg(feature = "schema-registry")]
 pub mod registry;
 pub mod scram;
@@ -32,6 +33,7 @@ pub use groups::{GroupListing, GroupType, ListedGroup};
 pub use log_dirs::{LogDir, Replica};
 pub use ottla_protocol::ErrorCode;
 pub use reassignments::{Assignment, ElectionType, Reassignment, Reassignments, Throttles};
+pub use recovery::Recovery;
 pub use topics::{CreatedTopic, NewPartitions, NewTopic, TopicIndex};
 
 /// Offsets by partition.

@@ -58,3 +58,42 @@ pub struct MirroredTopic {
     /// Why it is no longer followed.
     pub problem: Option<String>,
 }
+
+/// The age at which a point is overdue, as in the alert rules.
+const OVERDUE_MS: i64 = 5 * 60_000;
+
+/// Returns the age of a point. It is never negative, although the clocks may differ.
+fn age_ms(point_ms: Option<i64>, now_ms: i64) -> Option<i64> {
+    point_ms.map(|point_ms| now_ms.saturating_sub(point_ms).max(0))
+}
+
+impl BackupStatus {
+    /// Returns the age of the last restore point.
+    pub fn point_age_ms(&self, now_ms: i64) -> Option<i64> {
+        age_ms(self.point_ms, now_ms)
+    }
+
+    /// Returns whether the last restore point, or without one the last report, is over five minutes old.
+    pub fn is_overdue(&self, now_ms: i64) -> bool {
+        age_ms(self.point_ms.or(Some(self.reported_ms)), now_ms) > Some(OVERDUE_MS)
+    }
+}
+
+impl MirrorStatus {
+    /// Returns the age of the last consistent point.
+    pub fn point_age_ms(&self, now_ms: i64) -> Option<i64> {
+        age_ms(self.point_ms, now_ms)
+    }
+
+    /// Returns whether the last point, or without one the last record, is over five minutes old although the mirror is
+    /// neither paused nor stopped.
+    pub fn is_overdue(&self, now_ms: i64) -> bool {
+        !matches!(self.state.as_str(), "paused" | "stopped")
+            && age_ms(self.point_ms.or(self.reported_ms), now_ms) > Some(OVERDUE_MS)
+    }
+
+    /// Returns the number of topics that are no longer followed.
+    pub fn failed_topics(&self) -> usize {
+        self.topics.iter().filter(|topic| topic.problem.is_some()).count()
+    }
+}

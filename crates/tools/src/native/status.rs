@@ -1,12 +1,14 @@
 //! `ottla status` (a one-screen cluster overview) and `ottla health` (a health check for scripts).
 
 mod json_output;
+mod recovery;
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_admin::{Admin, Recovery};
 use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
@@ -15,8 +17,9 @@ use ottla_records::clock::now_ms;
 use super::{Output, OutputFormat, base_properties, block_on, notices, unreachable};
 use crate::json_output::json;
 use json_output::{HealthJson, StatusJson};
+use recovery::Copies;
 
-/// Show the cluster's brokers, controller quorum and problems.
+/// Show the cluster's brokers, controller quorum, problems, backups and mirrors.
 #[derive(Debug, Parser)]
 #[command(
     after_help = "Examples:\n  ottla status -b kafka1:9092,kafka2:9092\n  ottla status --watch 1\n  ottla status -o json"
@@ -53,6 +56,8 @@ const REQUEST_TIMEOUT_MS: u64 = 5_000;
 /// Shorter than the request timeout, so that a server that accepts the connection but never responds is
 /// reported first.
 const CONNECT_MS: &str = "4000";
+/// How long `status` waits for the backups and mirrors. It omits them after that.
+const RECOVERY_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Connects with the short timeouts of `status` and `health`.
 pub(super) async fn connect(bootstrap: &str) -> Result<Cluster, ClusterError> {
@@ -74,26 +79,29 @@ async fn survey(bootstrap: &str) -> Result<Survey, ClusterError> {
 }
 
 /// Like [`survey`], but also fetches node-local warnings, such as a disk that is filling up or a log that
-/// cannot be compacted.
-async fn survey_with_notices(bootstrap: &str) -> Result<(Survey, Vec<String>), ClusterError> {
+/// cannot be compacted, and the backups and mirrors.
+async fn survey_with_notices(bootstrap: &str) -> Result<(Survey, Vec<String>, Recovery), ClusterError> {
     let cluster = connect(bootstrap).await?;
-    let view = Survey::fetch(&cluster).await;
-    let notices = match &view {
-        Ok(view) => notices::of_all(&cluster, &view.problems()).await,
-        Err(_) => Vec::new(),
+    let survey = async {
+        let view = Survey::fetch(&cluster).await?;
+        let notices = notices::of_all(&cluster, &view.problems()).await;
+        Ok::<_, ClusterError>((view, notices))
     };
+    let admin = Admin::new(&cluster);
+    let (survey, recovery) = tokio::join!(survey, admin.describe_recovery(RECOVERY_TIMEOUT));
     cluster.close();
-    Ok((view?, notices))
+    survey.map(|(view, notices)| (view, notices, recovery))
 }
 
 pub(super) fn status(arguments: Arguments) -> ExitCode {
     block_on(async {
         loop {
             let code = match survey_with_notices(&arguments.bootstrap).await {
-                Ok((view, notices)) => {
+                Ok((view, notices, Recovery { backups, mirrors, .. })) => {
+                    let copies = Copies::of(backups.as_deref().ok(), mirrors.as_deref().ok(), now_ms());
                     let shown = match arguments.output.form() {
-                        OutputFormat::Text => text(&view, &notices, now_ms()),
-                        OutputFormat::Json => json(&StatusJson::of(&view, &notices)) + "\n",
+                        OutputFormat::Text => text(&view, &notices, now_ms()) + &copies.text(),
+                        OutputFormat::Json => json(&StatusJson::of(&view, &notices, copies)) + "\n",
                     };
                     if arguments.watch.is_some() && arguments.output.form() == OutputFormat::Text {
                         stdio::clear_screen();

@@ -3,6 +3,8 @@
 use ottla_client::overview::{Health, Survey};
 use serde::Serialize;
 
+use super::recovery::Copies;
+
 /// The output of `ottla health -o json`.
 #[derive(Serialize)]
 pub(super) struct HealthJson {
@@ -29,6 +31,8 @@ pub(super) struct StatusJson<'a> {
     topics: usize,
     partitions: usize,
     troubles: Vec<UnhealthyPartition<'a>>,
+    #[serde(flatten)]
+    copies: Copies<'a>,
 }
 
 #[derive(Serialize)]
@@ -78,7 +82,7 @@ struct UnhealthyPartition<'a> {
 }
 
 impl<'a> StatusJson<'a> {
-    pub(super) fn of(view: &'a Survey, notices: &'a [String]) -> StatusJson<'a> {
+    pub(super) fn of(view: &'a Survey, notices: &'a [String], copies: Copies<'a>) -> StatusJson<'a> {
         let brokers = view.brokers.iter().map(|broker| Broker {
             id: broker.id,
             address: &broker.address,
@@ -112,6 +116,7 @@ impl<'a> StatusJson<'a> {
             topics: view.topics,
             partitions: view.partitions,
             troubles: troubles.collect(),
+            copies,
         }
     }
 }

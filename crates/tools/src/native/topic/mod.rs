@@ -3,11 +3,13 @@
 mod place;
 mod show;
 
+use std::collections::HashMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use ottla_admin::{Admin, ConfigChange, ConfigResourceType, ErrorKind, NewPartitions, NewTopic};
+use ottla_base::import;
 use ottla_client::{Cluster, ClusterError, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -92,6 +94,16 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
     })
 }
 
+/// Returns the import state of each topic that has one. A principal without DESCRIBE_CONFIGS sees none.
+async fn import_states(admin: &Admin, topics: &[MetadataResponseTopic]) -> HashMap<String, String> {
+    let names = topics.iter().filter_map(|topic| topic.name.clone()).collect();
+    let results = admin.describe_topic_configs(names, Some(&[import::STATE_KEY])).await;
+    let states = results.into_iter().flatten().filter_map(|(name, configs)| {
+        Some((name, configs.ok()?.into_iter().find(|config| config.name == import::STATE_KEY)?.value?))
+    });
+    states.collect()
+}
+
 async fn work(cluster: &Cluster, arguments: &Arguments) -> Result<ExitCode, String> {
     let to_message = |error: ClusterError| error.to_string();
     let form = arguments.output.form();
@@ -105,7 +117,7 @@ async fn work(cluster: &Cluster, arguments: &Arguments) -> Result<ExitCode, Stri
         }
         Command::Describe { names } => {
             let topics = topics(cluster, names).await?;
-            print!("{}", show::describe(&topics, form));
+            print!("{}", show::describe(&topics, &import_states(&admin, &topics).await, form));
             return Ok(ExitCode::SUCCESS);
         }
         Command::Create { names, partitions, replicas, config } => {

@@ -1,7 +1,9 @@
 //! Text and JSON output of `ottla topic`. No I/O.
 
+use std::collections::HashMap;
 use std::fmt::Write as _;
 
+use ottla_base::import::{ImportState, Phase};
 use ottla_base::sort::StableSort;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponsePartition, MetadataResponseTopic,
@@ -10,7 +12,7 @@ use ottla_records::uuid_text;
 use serde::Serialize;
 
 use super::super::OutputFormat;
-use super::super::status::table;
+use super::super::status::{plain, table};
 use crate::json_output;
 
 /// The JSON form of a topic in `list`.
@@ -32,6 +34,9 @@ struct TopicDescription<'a> {
     id: String,
     internal: bool,
     partitions: Vec<Partition<'a>>,
+    /// Why clients cannot write to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    read_only: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -87,7 +92,34 @@ pub(super) fn list(metadata: &MetadataResponse, all: bool, form: OutputFormat) -
     out
 }
 
-pub(super) fn describe(topics: &[MetadataResponseTopic], form: OutputFormat) -> String {
+/// Explains a topic's import state, and how it ends.
+fn why_read_only(text: &str) -> String {
+    let Ok(ImportState { phase, owner, .. }) = text.parse() else {
+        return format!("it has the unknown import state {}", plain(text));
+    };
+    match (owner.strip_prefix("mirror."), phase) {
+        (Some(name), Phase::Frozen) => {
+            format!("the mirror {name} is being promoted, or has taken over from this cluster")
+        }
+        (Some(name), Phase::Truncating) => {
+            format!("ottla mirror failback {name} has not finished; run it again if it has stopped")
+        }
+        (Some(name), Phase::Copying) => {
+            format!("the mirror {name} writes it, until ottla mirror failover or promote")
+        }
+        (Some(name), _) => format!("the mirror {name} is releasing it; see ottla mirror status {name}"),
+        (None, _) => {
+            format!("ottla restore has not finished ({owner}, {phase}); run it again if it has stopped")
+        }
+    }
+}
+
+/// `imports` has the import state of each read-only topic.
+pub(super) fn describe(
+    topics: &[MetadataResponseTopic],
+    imports: &HashMap<String, String>,
+    form: OutputFormat,
+) -> String {
     let mut out = String::new();
     let mut described = Vec::new();
     for topic in topics {
@@ -110,6 +142,10 @@ pub(super) fn describe(topics: &[MetadataResponseTopic], form: OutputFormat) -> 
             ]
         });
         let _ = writeln!(out, "{name} (id {})", uuid_text::encode(&topic.topic_id));
+        let read_only = imports.get(&name).map(|state| why_read_only(state));
+        if let Some(why) = &read_only {
+            let _ = writeln!(out, "  read-only: {why}");
+        }
         table(&mut out, &["partition", "leader", "epoch", "replicas", "in sync", "missing"], rows.collect());
         let partitions = topic.partitions.iter().map(|partition| Partition {
             partition: partition.partition_index,
@@ -123,6 +159,7 @@ pub(super) fn describe(topics: &[MetadataResponseTopic], form: OutputFormat) -> 
             id: uuid_text::encode(&topic.topic_id),
             internal: topic.is_internal,
             partitions: partitions.collect(),
+            read_only,
         });
     }
     match form {
@@ -159,7 +196,20 @@ pub(super) mod tests {
             ..Default::default()
         };
         assert!(list(&metadata, false, OutputFormat::Text).contains("1 offline, 2 under-replicated"));
-        let described = describe(&metadata.topics, OutputFormat::Text);
-        assert!(described.contains("none"), "{described}");
+        let described = describe(&metadata.topics, &HashMap::new(), OutputFormat::Text);
+        assert!(described.contains("none") && !described.contains("read-only"), "{described}");
+    }
+
+    #[test]
+    fn explains_why_a_topic_is_read_only() {
+        for (state, why) in [
+            ("copying/mirror.dr/AAAAAAAAAAAAAAAAAAAACQ", "the mirror dr writes it"),
+            ("releasing/restore.x/AAAAAAAAAAAAAAAAAAAACQ", "ottla restore has not finished"),
+            ("later", "it has the unknown import state later"),
+        ] {
+            let imports = HashMap::from([("t".to_owned(), state.to_owned())]);
+            let described = describe(&[topic(&[])], &imports, OutputFormat::Text);
+            assert!(described.contains(&format!("read-only: {why}")), "{described}");
+        }
     }
 }
