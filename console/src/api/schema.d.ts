@@ -316,6 +316,51 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/recovery": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** backups and mirrors, with the age of their last points */
+        get: {
+            parameters: {
+                query?: never;
+                header?: never;
+                path?: never;
+                cookie?: never;
+            };
+            requestBody?: never;
+            responses: {
+                /** @description Success. */
+                200: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["Recovery"];
+                    };
+                };
+                /** @description Failure. */
+                default: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["ErrorBody"];
+                    };
+                };
+            };
+        };
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/history": {
         parameters: {
             query?: never;
@@ -3308,6 +3353,24 @@ export interface components {
             /** @description The other running brokers. */
             lagging_brokers: number[];
         };
+        /** @description A backup of this cluster, as its process last reported it. */
+        BackupRow: {
+            name: string;
+            /**
+             * Format: int64
+             * @description The age of the last restore point. Null before the first.
+             */
+            point_age_ms: number | null;
+            /** @description Whether there has been no restore point for five minutes. */
+            is_overdue: boolean;
+            /**
+             * Format: uint64
+             * @description The number of times that retention or DeleteRecords has overtaken the backup.
+             */
+            gaps: number;
+            /** @description Why there is no newer restore point. */
+            problem: string | null;
+        };
         /** @description The result of a change, or its preview. */
         ChangeOfAclChange: {
             /** @description The equivalent shell command. */
@@ -4132,6 +4195,40 @@ export interface components {
             troubles: string[];
             note: string;
         };
+        /** @description A topic that a mirror no longer follows. */
+        MirrorFailure: {
+            topic: string;
+            problem: string;
+        };
+        /** @description A mirror into this cluster. */
+        MirrorRow: {
+            name: string;
+            /** @description The source's bootstrap servers. */
+            source: string;
+            /** @description `starting`, `mirroring`, `paused`, `stopping`, `stopped` or `failed`. */
+            state: string;
+            /**
+             * Format: int64
+             * @description The number of offsets that the source has and this cluster lacks.
+             */
+            lag: number | null;
+            /**
+             * Format: int64
+             * @description The age of the last consistent point. Null before the first.
+             */
+            point_age_ms: number | null;
+            /** @description Whether there has been no point for five minutes, although the mirror is neither paused nor stopped. */
+            is_overdue: boolean;
+            /** @description Why there is no newer point, or why the release does not proceed. */
+            problem: string | null;
+            /**
+             * Format: uint
+             * @description The number of topics that are no longer followed.
+             */
+            failed_topics: number;
+            /** @description The first of them. */
+            failures: components["schemas"]["MirrorFailure"][];
+        };
         /** @description A node whose report is not available. */
         MissingNode: {
             /** Format: int32 */
@@ -4744,6 +4841,15 @@ export interface components {
             /** @description The partitions that could not be read. The cursors keep their positions. */
             troubles: string[];
         };
+        /** @description The backups and mirrors that the user may describe. */
+        Recovery: {
+            backups: components["schemas"]["BackupRow"][];
+            mirrors: components["schemas"]["MirrorRow"][];
+            /** @description Why the backups are unknown, if they are. */
+            backups_error: string | null;
+            /** @description Why the mirrors are unknown, if they are. */
+            mirrors_error: string | null;
+        };
         /** @description An entry of the route index. */
         RouteInfo: {
             /** @description The path, after the method unless that is GET. */
@@ -5158,6 +5264,8 @@ export interface components {
             is_tiered: boolean | null;
             /** @description Null unless the topic is tiered and a leader reported it. */
             tier: components["schemas"]["TopicTier"] | null;
+            /** @description `ottla.import`, as `PHASE/OWNER/SOURCE_TOPIC_ID`, while a restore or a mirror makes the topic read-only. */
+            import_state: string | null;
         };
         /** @description The totals of a tiered topic. */
         TopicTier: {

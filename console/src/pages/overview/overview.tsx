@@ -5,6 +5,7 @@ import { formatByteRate, formatCompact, formatCount, formatDuration, formatRate,
 import { Button, Card, Code, Empty, Grid, Link, Loaded, Notice, Page, Stat, Stats, Table } from '../../ui';
 import { ClusterCharts } from './charts';
 import { Headline, Problems } from './problems';
+import { Recovery } from './recovery';
 import { t } from './text';
 import { Tolerance } from './tolerance';
 
@@ -131,6 +132,7 @@ export function Overview() {
               {is_controller_only && <Notice>{t.controllerOnly}</Notice>}
               <Figures diagnosis={diagnosis} />
               <Problems problems={problems} />
+              {!is_controller_only && <Recovery />}
               {isNew && <FirstSteps servers={figures.bootstrap_servers} />}
               {!is_controller_only && <ClusterCharts />}
               <Grid>

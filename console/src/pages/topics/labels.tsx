@@ -24,6 +24,17 @@ export function Health({ topic }: { topic: Summary }) {
   return <Badge tone={worst[2]}>{t.affected(worst[1], formatCount(worst[0]))}</Badge>;
 }
 
+/** Marks a topic that a restore or a mirror writes. */
+export function ReadOnlyMark({ topic: { import_state } }: { topic: Summary }) {
+  if (import_state == null) return null;
+  const mirror = /^\w+\/mirror\.([^/]+)\//.exec(import_state)?.[1];
+  return (
+    <Badge tone="info" title={mirror ? t.ownedByMirror(mirror) : t.ownedByRestore}>
+      {t.readOnly}
+    </Badge>
+  );
+}
+
 export const formatSize = (topic: Summary) => (topic.is_size_partial ? '≥ ' : '') + formatBytes(topic.size_bytes);
 
 /** Returns the limits at which records are deleted, or nothing if the policy does not delete by them. */

@@ -20,7 +20,7 @@ import {
   Toolbar,
 } from '../../ui';
 import { CreateDialog } from './create';
-import { formatRetention, formatSize, Gaps, Health, orderOf, type SortOf, type Summary } from './labels';
+import { formatRetention, formatSize, Gaps, Health, orderOf, ReadOnlyMark, type SortOf, type Summary } from './labels';
 import { t } from './text';
 import { formatRemoteSize, TierMark } from './tier';
 
@@ -40,6 +40,7 @@ const COLUMNS: (Column<Summary> & { id: SortOf<'/api/topics'> })[] = [
         <Link to={['topics', topic.name]}>{topic.name}</Link>
         {topic.is_internal && <Badge>{t.internal}</Badge>}
         <TierMark topic={topic} />
+        <ReadOnlyMark topic={topic} />
       </Row>
     ),
   },

@@ -8,7 +8,7 @@ import { ConfigTable } from '../configs';
 import { RecordsTab } from '../records';
 import { AddPartitionsDialog, DeleteRecordsDialog, DeleteTopicDialog } from './dialogs';
 import { GroupsTab } from './groups';
-import { formatRetention, formatSize, Gaps, Health, orderOf, type SortOf, type Summary } from './labels';
+import { formatRetention, formatSize, Gaps, Health, orderOf, ReadOnlyMark, type SortOf, type Summary } from './labels';
 import { PartitionsTab } from './partitions';
 import { ProducersTab } from './producers';
 import { t } from './text';
@@ -109,6 +109,7 @@ export function TopicPage({ topic, tab }: { topic: string; tab: string }) {
       <Health topic={summary} />
       {summary.is_internal && <Badge>{t.internal}</Badge>}
       <TierMark topic={summary} />
+      <ReadOnlyMark topic={summary} />
     </>
   );
   const tabs = Object.entries(TABS).filter(([id]) => id !== 'tier' || id === tab || summary?.is_tiered);

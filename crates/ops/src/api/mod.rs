@@ -12,6 +12,7 @@ pub(crate) mod nodes;
 #[cfg(test)]
 mod openapi;
 mod overview;
+mod recovery;
 mod router;
 mod schemas;
 mod security;
@@ -38,6 +39,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let resources = [
         session::routes,
         overview::routes,
+        recovery::routes,
         history::routes,
         topics::routes,
         messages::routes,

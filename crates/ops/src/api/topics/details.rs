@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use ottla_admin::Admin;
+use ottla_base::import;
 use ottla_client::Cluster;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use serde::Serialize;
@@ -14,8 +15,14 @@ use crate::api::Call;
 use crate::api::history::{TopicRate, TopicRates, topic_rates};
 use crate::node_report::{MissingNode, MissingReason};
 
-const POLICY_KEYS: [&str; 5] =
-    ["cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas", "remote.storage.enable"];
+const POLICY_KEYS: [&str; 6] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "min.insync.replicas",
+    "remote.storage.enable",
+    import::STATE_KEY,
+];
 /// The most topics in one DescribeConfigs request, so that it does not occupy a broker's thread for long.
 const CONFIG_BATCH: usize = 1_000;
 
@@ -51,6 +58,8 @@ pub(super) struct TopicRow {
     is_tiered: Option<bool>,
     /// Null unless the topic is tiered and a leader reported it.
     tier: Option<TopicTier>,
+    /// `ottla.import`, as `PHASE/OWNER/SOURCE_TOPIC_ID`, while a restore or a mirror makes the topic read-only.
+    import_state: Option<String>,
 }
 
 /// The settings of a topic that its summary shows.
@@ -61,6 +70,7 @@ pub(super) struct Policy {
     retention_bytes: Option<i64>,
     min_in_sync: Option<usize>,
     is_tiered: Option<bool>,
+    import_state: Option<String>,
 }
 
 /// A kind of detail, which has a request of its own.
@@ -219,6 +229,7 @@ impl Details {
             rate: self.rate(topic),
             is_tiered: policy.is_tiered,
             tier: self.tiers.topic(topic),
+            import_state: policy.import_state,
         }
     }
 }
@@ -274,7 +285,7 @@ async fn policies(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (HashM
             if let Ok(configs) =
                 configs.map_err(|error| error.code().map(|code| gaps.is_ok(None, code.code())))
             {
-                let [cleanup, ms, bytes, least, tiered] =
+                let [cleanup, ms, bytes, least, tiered, import_state] =
                     POLICY_KEYS.map(|key| configs.iter().find(|config| config.name == key)?.value.clone());
                 let policy = Policy {
                     cleanup,
@@ -282,6 +293,7 @@ async fn policies(cluster: &Cluster, topics: &[MetadataResponseTopic]) -> (HashM
                     retention_bytes: bytes.and_then(|text| text.parse().ok()),
                     min_in_sync: least.and_then(|text| text.parse().ok()),
                     is_tiered: tiered.and_then(|text| text.parse().ok()),
+                    import_state,
                 };
                 policies.insert(name, policy);
             }
