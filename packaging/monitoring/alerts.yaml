@@ -264,3 +264,71 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} fails to read remote segments."
           runbook_url: docs/guides/troubleshooting.md#remote-reads-fail
+  - name: ottla-disaster-recovery
+    rules:
+      - alert: OttlaRestorePointOld
+        expr: max by (namespace, job, backup) (ottla_backup_point_age_seconds) > 300
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backup {{ $labels.backup }} has had no restore point for {{ $value | humanizeDuration }}."
+          runbook_url: docs/guides/troubleshooting.md#the-restore-point-is-old
+      # If Prometheus has never scraped a backup, only the label ottla_target="backup" identifies it.
+      - alert: OttlaBackupDown
+        expr: >-
+          group by (namespace, job, backup) (
+            last_over_time(ottla_backup_point_age_seconds[1d])
+            or (ALERTS{alertname="OttlaBackupDown"} and on (namespace, job) up == 0)
+          )
+          unless on (namespace, job, backup) (
+            ottla_backup_point_age_seconds
+            unless on (namespace, job, instance) (avg_over_time(up[5m]) < 0.5 and resets(up[15m]) > 1)
+          )
+          or on (namespace, job) group by (namespace, job) (up{ottla_target="backup"} == 0)
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus cannot scrape the backup{{ with $labels.backup }} {{ . }}{{ end }} of {{ $labels.job }}."
+          runbook_url: docs/guides/troubleshooting.md#a-backup-is-down
+      # A gap is usually found at a restart, in the first sample of a new instance, which increase() would miss.
+      - alert: OttlaBackupGap
+        expr: >-
+          max by (namespace, job, backup) (ottla_backup_gaps_total)
+          > min by (namespace, job, backup) (min_over_time(ottla_backup_gaps_total[1d]))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Records were deleted before the backup of {{ $labels.job }} had copied them."
+          runbook_url: docs/guides/troubleshooting.md#a-backup-has-a-gap
+      - alert: OttlaMirrorPointOld
+        expr: >-
+          max by (namespace, job, mirror) (ottla_mirror_point_age_seconds) > 300
+          unless on (namespace, job, mirror) ottla_mirror_state{state=~"paused|stopped"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} has had no consistent point for {{ $value | humanizeDuration }}."
+          runbook_url: docs/guides/troubleshooting.md#a-mirror-is-behind
+      - alert: OttlaMirrorLagHigh
+        expr: >-
+          max by (namespace, job, mirror) (ottla_mirror_lag_records) > 1000000
+          unless on (namespace, job, mirror) ottla_mirror_state{state=~"paused|stopped"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is {{ $value | humanize }} records behind its source."
+          runbook_url: docs/guides/troubleshooting.md#a-mirror-is-behind
+      - alert: OttlaMirrorTopicsFailed
+        expr: >-
+          max by (namespace, job, mirror) (ottla_mirror_failed_topics) > 0
+          unless on (namespace, job, mirror) ottla_mirror_state{state="stopped"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} no longer follows {{ $value }} topics."
+          runbook_url: docs/guides/troubleshooting.md#a-mirror-no-longer-follows-a-topic

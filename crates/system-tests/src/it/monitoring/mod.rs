@@ -5,6 +5,7 @@ mod cluster;
 mod names;
 mod node;
 mod prometheus;
+mod recovery;
 mod scale;
 mod tier;
 mod vanishing;
@@ -41,6 +42,7 @@ pub fn run(tally: &mut Tally, system: System) {
     tally.check("quorums: two quorums in one job fire their alert", cluster::two_quorums);
     tally.check("node: disk faults and a shortage of files fire their alerts", node::run);
     tally.check("tier: its panels find data, and store faults fire their alerts", tier::run);
+    tally.check("recovery: faults of a backup and a mirror fire their alerts", recovery::run);
     tally.check("scale: scrapes of 100,000 partitions need bounded memory", scale::run);
 }
 
@@ -64,7 +66,10 @@ fn rules() -> Result<()> {
         alerts.insert(name);
     }
     let tested: BTreeSet<&str> =
-        [cluster::ALERTS, cluster::QUORUM_ALERTS, node::ALERTS, tier::ALERTS].concat().into_iter().collect();
+        [cluster::ALERTS, cluster::QUORUM_ALERTS, node::ALERTS, tier::ALERTS, recovery::ALERTS]
+            .concat()
+            .into_iter()
+            .collect();
     ensure!(alerts == tested, "not both shipped and tested: {:?}", &alerts ^ &tested);
     Ok(())
 }

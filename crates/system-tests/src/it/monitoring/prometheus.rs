@@ -42,8 +42,15 @@ impl Prometheus {
 
     /// Like [`Prometheus::start`], for the nodes with these operations ports.
     pub fn start_for(dir: &Path, ports: &[u16]) -> Result<Prometheus> {
+        Prometheus::start_with_backup(dir, ports, None)
+    }
+
+    /// Like [`Prometheus::start_for`], and also scrapes the backup with this port.
+    pub fn start_with_backup(dir: &Path, ports: &[u16], backup: Option<u16>) -> Result<Prometheus> {
         let shipped = fs::read_to_string(super::packaged("alerts.yaml"))?;
         let shipped = shipped.replace("upload_lag_seconds > 900", "upload_lag_seconds > 3");
+        let shipped = shipped.replace("point_age_seconds) > 300", "point_age_seconds) > 10");
+        let shipped = shipped.replace("lag_records) > 1000000", "lag_records) > 10");
         let rules = shipped.lines().map(|line| match line.split_once(" for: ") {
             Some((indent, _)) => format!("{indent} for: 3s\n"),
             None => format!("{line}\n"),
@@ -54,11 +61,13 @@ impl Prometheus {
             let static_configs = json!([{"targets": targets}]);
             json!({"job_name": name, "params": {"only": [only]}, "static_configs": static_configs})
         };
+        let mut jobs = vec![job(NODE_JOB, "node", &targets), job(CLUSTER_JOB, "cluster", &targets[..1])];
+        jobs.extend(backup.map(|port| json!({"job_name": "ottla-backup", "static_configs": [{"targets": [format!("127.0.0.1:{port}")]}]})));
         // JSON is valid YAML.
         let config = json!({
             "global": {"scrape_interval": "3s", "scrape_timeout": "3s", "evaluation_interval": "1s"},
             "rule_files": ["alerts.yaml"],
-            "scrape_configs": [job(NODE_JOB, "node", &targets), job(CLUSTER_JOB, "cluster", &targets[..1])],
+            "scrape_configs": jobs,
         });
         fs::write(dir.join("prometheus.yml"), config.to_string())?;
         let [port] = free_ports()?;
@@ -67,7 +76,7 @@ impl Prometheus {
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
         let server = Program::start(dir, "prometheus", command)?;
         let prometheus = Prometheus { port, _server: server, fired: BTreeSet::new() };
-        prometheus.wait_for_data(&format!("count(up == 1) == {}", targets.len() + 1))?;
+        prometheus.wait_for_data(&format!("count(up == 1) == {}", targets.len() + jobs.len() - 1))?;
         Ok(prometheus)
     }
 

@@ -20,6 +20,10 @@ const WATERMARK: &str = "kafka_server_raftmetrics_high_watermark";
 const VOTERS: &str = "kafka_server_raftmetrics_number_of_voters";
 const LATENCY: &str = r#"ottla_request_duration_seconds_bucket{request="Produce",phase="total""#;
 const LAG: &str = r#"ottla_consumergroup_lag_seconds{consumergroup="g",topic="t""#;
+const RESTORE_POINT: &str = r#"ottla_backup_point_age_seconds{backup="b""#;
+const MIRROR_POINT: &str = r#"ottla_mirror_point_age_seconds{mirror="m""#;
+const MIRROR_LAG: &str = r#"ottla_mirror_lag_records{mirror="m""#;
+const MIRROR_FAILED: &str = r#"ottla_mirror_failed_topics{mirror="m""#;
 
 /// Each test lasts this many minutes, with one scrape a minute. Its fault begins at `FAULT`.
 const END: usize = 45;
@@ -69,6 +73,9 @@ const BAD_VALUES: &[(&str, &str, &str, &str)] = &[
     ("OttlaUploadLagHigh", "broker-0", "ottla_tier_upload_lag_seconds", "1000"),
     ("OttlaRemoteReadsFailing", "broker-0", "kafka_server_brokertopicmetrics_remotefetcherrors_total", "+"),
     ("OttlaConsumerLagHigh", EXPORTER, LAG, "700"),
+    ("OttlaMirrorPointOld", "broker-0", MIRROR_POINT, "400"),
+    ("OttlaMirrorLagHigh", "broker-0", MIRROR_LAG, "2000000"),
+    ("OttlaMirrorTopicsFailed", "broker-0", MIRROR_FAILED, "1"),
 ];
 
 /// The ways in which a target's series vanish.
@@ -360,6 +367,50 @@ fn uncommitted_partitions(tests: &mut Tests) {
     tests.add("a committed partition has a constant lag".to_owned(), &committed, HIGH);
 }
 
+/// The backup `b` runs as the instance `backup-0`, and later as `backup-1`.
+fn backups(tests: &mut Tests, long: &mut Tests) {
+    const GAPS: &str = r#"ottla_backup_gaps_total{backup="b""#;
+    const DOWN: &[&str] = &["OttlaBackupDown"];
+    const FIRST: &[&str] = &["backup-0"];
+    const LATER: Range<usize> = FAULT..usize::MAX;
+    let with = |cluster: Cluster, instance| {
+        let series = [("up", "1"), (RESTORE_POINT, "2"), (GAPS, "3")];
+        series.iter().fold(cluster, |it, (series, value)| it.set(instance, series, value, 0..usize::MAX))
+    };
+    let running = with(Cluster::healthy(), FIRST[0]);
+    tests.add_quiet("a backup with earlier gaps is running".to_owned(), &running);
+    let old = running.clone().set(FIRST[0], RESTORE_POINT, "400", LATER);
+    tests.add("the restore point is old".to_owned(), &old, &["OttlaRestorePointOld"]);
+    tests.add("the backup is in a crash loop".to_owned(), &running.clone().crash_loop(FIRST), DOWN);
+    for loss in [Loss::Unreachable, Loss::Undiscovered, Loss::Silent] {
+        let lost = running.clone().lose(FIRST, loss, LATER);
+        tests.add(format!("the backup is {loss:?}"), &lost, DOWN);
+        long.add(
+            format!("the backup stays {loss:?}"),
+            &lost,
+            if loss == Loss::Unreachable { DOWN } else { &[] },
+        );
+    }
+    let moved = with(running.lose(FIRST, Loss::Undiscovered, LATER), "backup-1");
+    let moved = moved.lose(&["backup-1"], Loss::Undiscovered, 0..FAULT + 2);
+    tests.add_quiet("the backup moves to another instance".to_owned(), &moved);
+    let overtaken = moved.set("backup-1", GAPS, "4", FAULT + 2..usize::MAX);
+    tests.add("its first sample there has a new gap".to_owned(), &overtaken, &["OttlaBackupGap"]);
+    let never = Cluster::healthy().set(FIRST[0], r#"up{ottla_target="backup""#, "0", 0..0);
+    tests.add("a labeled backup was never up".to_owned(), &never, DOWN);
+}
+
+fn idle_mirrors(tests: &mut Tests) {
+    let set = |cluster: Cluster, series: &str, value| cluster.set(BROKERS[0], series, value, 0..usize::MAX);
+    let state = |mirror, state| format!(r#"ottla_mirror_state{{mirror="{mirror}",state="{state}""#);
+    let behind = set(set(Cluster::healthy(), MIRROR_POINT, "400"), MIRROR_LAG, "2000000");
+    tests.add_quiet("a mirror is paused".to_owned(), &set(behind.clone(), &state("m", "paused"), "1"));
+    let stopped = set(set(behind.clone(), MIRROR_FAILED, "1"), &state("m", "stopped"), "1");
+    tests.add_quiet("a mirror is stopped".to_owned(), &stopped);
+    let other = set(set(behind, &state("m", "paused"), "0"), &state("other", "paused"), "1");
+    tests.add("another mirror is paused".to_owned(), &other, &["OttlaMirrorPointOld", "OttlaMirrorLagHigh"]);
+}
+
 pub fn run() -> Result<()> {
     let (mut tests, mut long) = (Tests::default(), Tests::default());
     for loss in [Loss::Unreachable, Loss::Undiscovered, Loss::Silent] {
@@ -372,6 +423,8 @@ pub fn run() -> Result<()> {
     no_history(&mut tests);
     active_controllers(&mut tests);
     uncommitted_partitions(&mut tests);
+    backups(&mut tests, &mut long);
+    idle_mirrors(&mut tests);
     let brokers = Cluster::healthy().only(&[BROKERS, &[EXPORTER]].concat());
     tests.add_quiet("the controllers are not scraped".to_owned(), &brokers);
     let name = "the controllers are not scraped, and none leads".to_owned();

@@ -1,0 +1,81 @@
+//! One node with a backup, and another that mirrors it: a lagging copy, a lost source, a gap and a recreated topic.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::prometheus::Prometheus;
+use crate::batch::{self, Batch};
+use crate::cluster::rig::{Program, Rig, TIMEOUT};
+use crate::process::{self, scratch};
+use crate::programs;
+use crate::server::{System, free_ports};
+
+pub const ALERTS: &[&str] = &[
+    "OttlaBackupDown",
+    "OttlaBackupGap",
+    "OttlaMirrorLagHigh",
+    "OttlaMirrorPointOld",
+    "OttlaMirrorTopicsFailed",
+    "OttlaRestorePointOld",
+];
+
+fn ottla(name: &str, arguments: &[&str], rig: &Rig) -> Result<Command> {
+    let mut command = System::Ottla.program(name)?;
+    command.args(arguments).args(["--bootstrap-server", &format!("127.0.0.1:{}", rig.node(1).port)]);
+    Ok(command)
+}
+
+pub fn run() -> Result<()> {
+    let dir = scratch("monitoring-recovery")?;
+    let program = Program::of(System::Ottla);
+    let mut source = Rig::started(&program, &scratch("monitoring-recovery-source")?, 1, &[])?;
+    let mut standby = Rig::started(&program, &dir, 1, &[])?;
+    source.topic("events", 1, &[])?;
+    source.topic("scratch", 1, &[])?;
+    let produce = |source: &Rig| {
+        let batch = Batch::of(batch::record(0, &[b'x'; 100_000]), 1).bytes();
+        let mut client = source.node(1).client()?;
+        (0..200).try_for_each(|_| client.produce("events", &[0], &batch).map(drop))
+    };
+    let mirror = |arguments: &[&str]| process::checked(&mut ottla("mirror", arguments, &standby)?, TIMEOUT);
+    mirror(&["create", "dr", "--source", &format!("127.0.0.1:{}", source.node(1).port)])?;
+    let [port] = free_ports()?;
+    let (url, address) = (format!("file://{}", dir.join("store").display()), format!("127.0.0.1:{port}"));
+    let start_backup = |source: &Rig| {
+        let command = ottla("backup", &["run", "--to", &url, "--metrics-address", &address], source)?;
+        programs::Program::start(&dir, "backup", command)
+    };
+    let backup = start_backup(&source)?;
+    let mut prometheus = Prometheus::start_with_backup(&dir, &[standby.node(1).ops_port], Some(port))?;
+    mirror(&["status", "dr", "--wait", "60"])?;
+    prometheus.wait_for_data("ottla_backup_gaps_total == 0")?;
+
+    let old = ["OttlaRestorePointOld", "OttlaMirrorPointOld"];
+    old.iter().try_for_each(|alert| prometheus.resolves(alert))?;
+    prometheus.inject(&old, || source.stop())?;
+    mirror(&["pause", "dr"])?;
+    prometheus.resolves("OttlaMirrorPointOld")?;
+    source.start()?;
+    prometheus.resolves("OttlaRestorePointOld")?;
+
+    prometheus.inject(&["OttlaBackupDown"], || backup.end(true))?;
+    prometheus.inject(&["OttlaMirrorLagHigh"], || {
+        produce(&source)?;
+        mirror(&["resume", "dr", "--throttle", "10000"])
+    })?;
+    mirror(&["resume", "dr", "--throttle", "1000000000"])?;
+    prometheus.resolves("OttlaMirrorLagHigh")?;
+    let _backup = prometheus.inject(&["OttlaBackupGap"], || {
+        source.node(1).client()?.delete_records("events", 100)?;
+        start_backup(&source)
+    })?;
+    prometheus.resolves("OttlaBackupDown")?;
+
+    prometheus.inject(&["OttlaMirrorTopicsFailed"], || {
+        source.delete_topic("scratch")?;
+        source.topic("scratch", 1, &[])
+    })?;
+    standby.check()?;
+    prometheus.finish(ALERTS)
+}
