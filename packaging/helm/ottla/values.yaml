@@ -98,6 +98,45 @@ tieredStorage:
   # AWS_SECRET_ACCESS_KEY. Leave it empty to use the identity of the service account.
   secretName: ""
 
+# A continuous backup of the cluster, as the Deployment RELEASE-backup; see docs/guides/disaster-recovery.md.
+backup:
+  enabled: false
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, azure://CONTAINER/PREFIX, or file:///DIR on one of extraVolumes.
+  url: ""
+  # For S3: the bucket's region, and the URL of a compatible server such as http://minio:9000.
+  region: ""
+  endpoint: ""
+  # A Secret whose keys become environment variables. For S3, it needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # They need no permission to delete. Leave it empty to use the identity of the ServiceAccount RELEASE-backup.
+  secretName: ""
+  serviceAccountAnnotations: {}
+  # A Secret whose key "key" is the encryption key. Keep a copy outside this Kubernetes cluster.
+  encryptionSecretName: ""
+  # Patterns of the topics to copy and to leave out. By default, all whose names do not begin with __ are copied.
+  topics: ""
+  exclude: ""
+  # Further options of ottla backup run.
+  extraArgs: []
+  # The CronJob RELEASE-prune, which deletes old restore points.
+  prune:
+    enabled: false
+    # How far back a restore must remain possible, such as 30d. It is required.
+    keep: ""
+    schedule: "17 3 * * *"
+    # As above, but with the permission to delete. The ServiceAccount is RELEASE-prune.
+    secretName: ""
+    serviceAccountAnnotations: {}
+    extraArgs: []
+  # The rest applies to the pods of both.
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  nodeSelector: {}
+  tolerations: []
+  podLabels: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
 # The nodes' ServiceAccount, which has the name of the release.
 serviceAccount:
   # For a workload identity, such as eks.amazonaws.com/role-arn.

@@ -39,6 +39,26 @@ spec:
         - {action: replace, replacement: node, targetLabel: ottla_target}
         {{- end }}
 {{- end }}
+{{- if (.Values.backup).enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ .Release.Name }}-backup
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{ toJson $labels }}
+spec:
+  selector:
+    matchLabels: {{- include "ottla.selector" . | nindent 6 }}
+      app.kubernetes.io/component: backup
+  podMetricsEndpoints:
+    - port: metrics
+      path: /metrics
+      interval: {{ $monitoring.interval }}
+      relabelings:
+        # OttlaBackupDown recognizes the backup by this label, even if Prometheus has never scraped it.
+        - {action: replace, replacement: backup, targetLabel: ottla_target}
+{{- end }}
 {{- end }}
 {{- if $monitoring.rules }}
 ---

@@ -50,6 +50,21 @@
 {{- if and (or .Values.tieredStorage.region .Values.tieredStorage.endpoint) (not $isS3) }}
   {{- fail "tieredStorage.region and tieredStorage.endpoint apply only to S3. Set tieredStorage.url to s3://BUCKET/PREFIX, or remove them." }}
 {{- end }}
+{{- $backup := ternary .Values.backup dict (not (empty (.Values.backup).enabled)) }}
+{{- $prune := ternary $backup.prune dict (not (empty ($backup.prune).enabled)) }}
+{{- $backupKeys := ternary (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") list (hasPrefix "s3://" ($backup.url | default "")) }}
+{{- if and $backup (not $backup.url) }}
+  {{- fail "backup.enabled needs a store. Set backup.url, for example to s3://BUCKET/PREFIX." }}
+{{- end }}
+{{- if and (or $backup.region $backup.endpoint) (not $backupKeys) }}
+  {{- fail "backup.region and backup.endpoint apply only to S3. Set backup.url to s3://BUCKET/PREFIX, or remove them." }}
+{{- end }}
+{{- if and $backup (hasPrefix "file:" $backup.url) (not $backup.extraVolumeMounts) }}
+  {{- fail "a backup to file:// needs a volume that outlives its pod. Set backup.extraVolumes and backup.extraVolumeMounts." }}
+{{- end }}
+{{- if and $prune (not $prune.keep) }}
+  {{- fail "backup.prune.enabled needs the time for which restore points are kept. Set backup.prune.keep, for example to 30d." }}
+{{- end }}
 {{- if and .Values.scram.secretName (not .Values.tls.secretName) }}
   {{- fail "scram.secretName needs TLS, because the nodes send their password to each other. Set tls.secretName too." }}
 {{- end }}
@@ -72,6 +87,9 @@
       (dict "value" "tls.secretName" "name" .Values.tls.secretName "keys" (list "tls.crt" "tls.key" "ca.crt"))
       (dict "value" "scram.secretName" "name" .Values.scram.secretName "keys" (list "node"))
       (dict "value" "tieredStorage.secretName" "name" .Values.tieredStorage.secretName "keys" (ternary (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") list $isS3))
+      (dict "value" "backup.secretName" "name" $backup.secretName "keys" $backupKeys)
+      (dict "value" "backup.prune.secretName" "name" $prune.secretName "keys" $backupKeys)
+      (dict "value" "backup.encryptionSecretName" "name" $backup.encryptionSecretName "keys" (list "key"))
       (dict "value" "monitoring.basicAuthSecretName" "name" .Values.monitoring.basicAuthSecretName "keys" (list "username" "password")) }}
     {{- if $secret.name }}
       {{- $found := lookup "v1" "Secret" $namespace $secret.name }}

@@ -18,7 +18,8 @@ pub const NEEDS: &[Need] = &[Need::Micromamba];
 /// Values that enable every kind of object.
 const EVERYTHING: &str = "tls.secretName=tls,scram.secretName=users,removeNodes={7},rack.enabled=true,\
                           external.enabled=true,console.enabled=true,console.ingress.host=console.example.com,\
-                          monitoring.podMonitor=true,monitoring.rules=true,pools.broker.replicas=1";
+                          monitoring.podMonitor=true,monitoring.rules=true,pools.broker.replicas=1,\
+                          backup.enabled=true,backup.url=s3://b/p,backup.prune.enabled=true,backup.prune.keep=30d";
 
 pub fn run(tally: &mut Tally, _: System) {
     tally.check("the output does not claim that the quorum is founded, and has no rollback Job", not_founded);
@@ -27,6 +28,8 @@ pub fn run(tally: &mut Tally, _: System) {
     tally.check("every Service has the chosen IP families", ip_families);
     tally.check("only the nodes' targets have the label that OttlaClusterDown selects", target_label);
     tally.check("only brokers serve the schema registry, with the security of the client listener", registry);
+    tally
+        .check("one backup runs with the cluster's security, and only prune has its own credentials", backup);
 }
 
 /// Returns the text of each object by its `KIND/NAME`.
@@ -104,6 +107,39 @@ fn registry() -> Result<()> {
     }
     let own = format!(r"{enabled},config.ottla\.schema\.registry\.security\.listener\.name=INTERNAL");
     ensure!(render(&own).is_err(), "config may replace the registry's security");
+    Ok(())
+}
+
+fn backup() -> Result<()> {
+    let plain = render("backup=null")?;
+    ensure!(plain == render("backup.url=s3://b/p")?, "the chart has a backup that is not enabled");
+    let values = "backup.secretName=writer,backup.encryptionSecretName=key,backup.topics=orders.*,\
+                  backup.prune.secretName=deleter";
+    let objects = render(&format!("{EVERYTHING},{values}"))?;
+    let (run, prune) = (&objects["Deployment/kafka-backup"], &objects["CronJob/kafka-prune"]);
+    let has = |text: &str, parts: &[&str]| {
+        parts.iter().try_for_each(|part| {
+            text.contains(part).then_some(()).with_context(|| format!("no {part} in {text}"))
+        })
+    };
+    has(run, &["replicas: 1\n", "{type: Recreate}", "--to=s3://b/p", "--topics=orders.*", "path: /livez"])?;
+    has(
+        run,
+        &["OTTLA_COMMAND_CONFIG", r#"secretName: "tls""#, r#"secretName: "users""#, r#"secretName: "key""#],
+    )?;
+    has(run, &[r#"secretRef: {name: "writer"}"#, "serviceAccountName: kafka-backup\n"])?;
+    has(prune, &[r#"secretRef: {name: "deleter"}"#, "serviceAccountName: kafka-prune\n", "--keep=30d"])?;
+    ensure!(
+        !prune.contains("writer") && !prune.contains("users"),
+        "prune has credentials that it does not need"
+    );
+    ensure!(objects.values().filter(|text| text.contains("deleter")).count() == 1, "another pod can delete");
+    has(&objects["PodMonitor/kafka-backup"], &["replacement: backup, targetLabel: ottla_target}"])?;
+    for wrong in
+        ["backup.url=", "backup.url=bucket", "backup.prune.keep=", "backup.url=gs://b,backup.region=x"]
+    {
+        ensure!(render(&format!("{EVERYTHING},{wrong}")).is_err(), "{wrong} is accepted");
+    }
     Ok(())
 }
 
