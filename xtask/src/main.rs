@@ -34,7 +34,7 @@ usage: cargo xtask COMMAND
   it [GROUP [WORD]]   run system tests on the release tree; --set NAME runs the groups of one stage,
                       --prove-on-apache runs a group against Apache Kafka
   chaos [--seed N] [--minutes M] [--faults N] [--program FILE] [--only KIND,...] [--spare-acks1] [--acks 1]
-        [--unclean] [--self-test]
+        [--unclean] [--self-test] [--recovery]
                       run real nodes under kills, partitions, power loss and disk faults
   compat SUITE        compare with Apache Kafka: wire, clients, disk, config, mixed, tools, librdkafka, franz-go, registry
   fuzz [--seconds N] [TARGET ...]

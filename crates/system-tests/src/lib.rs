@@ -9,6 +9,7 @@ mod chaos;
 mod clients;
 mod cluster;
 mod compat;
+mod disaster;
 mod docs;
 mod frame;
 mod fuzz;

@@ -113,7 +113,11 @@ pub const STAGES: &[Stage] = {
             ],
         )
         .needs(&[Need::Jdk, Need::Maven, Need::Compiler]),
-        system("chaos-long", Long, &["chaos --minutes 30 --spare-acks1", "chaos --self-test"]),
+        system(
+            "chaos-long",
+            Long,
+            &["chaos --minutes 30 --spare-acks1", "chaos --self-test", "chaos --recovery --minutes 10"],
+        ),
         system(
             "kafka-long",
             Long,

@@ -188,6 +188,13 @@ const SYSTEM_TESTS: &[Module] = &[
     ("clients", &["install", "machine", "peers", "process"]),
     ("store", &["clients", "cluster", "frame", "install", "machine", "process", "server"]),
     ("registry", &["batch", "cluster", "frame", "process", "server"]),
+    (
+        "disaster",
+        &[
+            "batch", "clients", "cluster", "frame", "machine", "peers", "process", "programs", "server",
+            "store",
+        ],
+    ),
     ("fixtures", &[]),
     ("guide", &["dist"]),
     ("bench", SUPPORT),
@@ -204,6 +211,7 @@ const SUPPORT: &[&str] = &[
     "certificates",
     "clients",
     "cluster",
+    "disaster",
     "dist",
     "fixtures",
     "frame",

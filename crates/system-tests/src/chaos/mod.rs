@@ -7,6 +7,7 @@ mod client;
 mod faults;
 mod history;
 mod node;
+mod recovery;
 mod replicas;
 mod round;
 mod sandbox;
@@ -38,7 +39,7 @@ pub const NEEDS: &[Need] = &[
 ];
 
 const USAGE: &str = "usage: cargo xtask chaos [--seed N] [--minutes M] [--faults N] [--program FILE] \
-                     [--only KIND,...] [--spare-acks1] [--acks 1] [--unclean] [--self-test]";
+                     [--only KIND,...] [--spare-acks1] [--acks 1] [--unclean] [--self-test] [--recovery]";
 
 const CLIENT_SOURCES: &str = "crates/system-tests/programs/chaos";
 /// Faults in a round. Short rounds keep the logs of a failure small.
@@ -62,6 +63,8 @@ struct Options {
     weakening: Weakening,
     spare_acks_1: bool,
     self_test: bool,
+    /// Whether to test backup, restore and mirror instead.
+    recovery: bool,
     /// The built client program. Only the process inside the sandbox has it.
     client: Option<PathBuf>,
 }
@@ -101,12 +104,18 @@ impl Options {
                 "--spare-acks1" => options.spare_acks_1 = true,
                 "--unclean" => options.weakening.unclean = true,
                 "--self-test" => options.self_test = true,
+                "--recovery" => options.recovery = true,
                 "--sandboxed-client" => options.client = Some(value()?.into()),
                 other => bail!("unknown option '{other}'\n{USAGE}"),
             }
         }
         let is_empty = options.faults == Some(0) || options.duration == Some(Duration::ZERO);
         ensure!(!is_empty, "--faults and --minutes must be above 0");
+        let is_plain = options.kinds == KINDS && !options.weakening.acks_1 && !options.weakening.unclean;
+        ensure!(
+            !options.recovery || (is_plain && !options.spare_acks_1 && !options.self_test),
+            "--recovery takes only --seed, --minutes, --faults and --program"
+        );
         if options.faults.is_none() && options.duration.is_none() {
             match options.self_test {
                 true => options.faults = Some(SELF_TEST_FAULTS),
@@ -126,6 +135,9 @@ pub fn run(words: &[&str]) -> Result<()> {
     let options = Options::parse(words)?;
     if let Some(program) = &options.program {
         server::take_program(program)?;
+    }
+    if options.recovery {
+        return recovery::run(options.seed, options.duration, options.faults);
     }
     if options.client.is_some() {
         sandbox::enter()?;
@@ -265,6 +277,7 @@ mod tests {
             &["--acks", "0"],
             &["--only", "x"],
             &["--x"],
+            &["--recovery", "--unclean"],
         ] {
             assert!(Options::parse(words).is_err(), "{words:?}");
         }

@@ -13,6 +13,7 @@ mod consumer_groups;
 mod cruise_control;
 mod dev;
 mod directories;
+mod disaster;
 mod fixtures;
 mod frames;
 mod grpc;
@@ -163,6 +164,13 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("tiered-faults", tiered::faults, tiered::FAULTS_NEED),
     group("tiered-clouds", tiered::clouds, tiered::CLOUDS_NEED),
     group("tiered-kafka", tiered::kafka, tiered::KAFKA_NEEDS),
+    group("disaster-recovery", disaster::run, disaster::NEEDS),
+    group("disaster-kafka", disaster::from_kafka, disaster::KAFKA_NEEDS),
+    group("disaster-to-kafka", disaster::to_kafka, disaster::KAFKA_NEEDS),
+    group("disaster-minio", disaster::minio, disaster::MINIO_NEEDS),
+    group("disaster-security", disaster::security::run, disaster::KAFKA_NEEDS),
+    group("disaster-accidents", disaster::accidents::run, disaster::NEEDS),
+    group("disaster-store", disaster::store::run, &[]),
     group("seeds", seeds::run, seeds::NEEDS),
 ];
 
@@ -192,7 +200,10 @@ const SETS: &[(&str, &[&str])] = &[
             "batches",
         ],
     ),
-    ("features", &["as-root", "grpc", "compaction", "security", "consumer-groups", "registry"]),
+    (
+        "features",
+        &["as-root", "grpc", "compaction", "security", "consumer-groups", "registry", "disaster-recovery"],
+    ),
     (
         "clusters",
         &[
@@ -234,6 +245,12 @@ const SETS: &[(&str, &[&str])] = &[
             "fixtures",
             "isolation",
             "tiered-clouds",
+            "disaster-kafka",
+            "disaster-to-kafka",
+            "disaster-minio",
+            "disaster-security",
+            "disaster-accidents",
+            "disaster-store",
             "cluster-topologies",
             "cluster-pause",
             "cluster-disks",

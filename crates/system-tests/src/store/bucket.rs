@@ -4,7 +4,7 @@
 use std::io::{self, BufReader, Read, Write};
 use std::ops::Range;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use aws_lc_rs::{digest, hmac};
 
 use super::proxy::read_head;
@@ -73,8 +73,22 @@ impl Bucket {
         Ok(keys(&page).filter(|key| key.starts_with(prefix)).collect())
     }
 
-    /// Sends a request with Signature Version 4, and returns the body of a successful response. `query` must be in
-    /// canonical form. With HTTP/1.0, the body is never chunked and ends with the connection.
+    /// Returns a temporary access key, secret key and session token of MinIO, which allow everything but deletions.
+    pub fn credentials_without_delete(self) -> Result<[String; 3]> {
+        let policy = r#"{"Version":"2012-10-17","Statement":[
+            {"Effect":"Allow","Action":["s3:*"],"Resource":["arn:aws:s3:::*"]},
+            {"Effect":"Deny","Action":["s3:DeleteObject","s3:DeleteObjectVersion"],"Resource":["arn:aws:s3:::*"]}]}"#;
+        let policy: String = policy.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let form = format!("Action=AssumeRole&Version=2011-06-15&DurationSeconds=43200&Policy={policy}");
+        let header = "content-type: application/x-www-form-urlencoded\r\n";
+        let xml = io::read_to_string(self.send("sts", "POST", "/", "", header, form.as_bytes())?)?;
+        let field = |name: &str| {
+            let value = xml.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split_once('<'));
+            value.map(|(value, _)| value.to_owned()).with_context(|| format!("AssumeRole returned no {name}"))
+        };
+        Ok([field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken")?])
+    }
+
     fn request(
         self,
         method: &str,
@@ -83,17 +97,32 @@ impl Bucket {
         headers: &str,
         body: &[u8],
     ) -> Result<impl Read + use<>> {
+        self.send("s3", method, &format!("/{}/{key}", self.name), query, headers, body)
+    }
+
+    /// Sends a request with Signature Version 4, and returns the body of a successful response. `query` must be in
+    /// canonical form. With HTTP/1.0, the body is never chunked and ends with the connection.
+    fn send(
+        self,
+        service: &str,
+        method: &str,
+        path: &str,
+        query: &str,
+        headers: &str,
+        body: &[u8],
+    ) -> Result<impl Read + use<>> {
         const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
         let now = time::OffsetDateTime::now_utc();
         let (date, (hour, minute, second)) = (now.date().to_string().replace('-', ""), now.to_hms());
         let time = format!("{date}T{hour:02}{minute:02}{second:02}Z");
-        let (path, scope) =
-            (format!("/{}/{key}", self.name), format!("{}/{REGION}/s3/aws4_request", &time[..8]));
-        let signed = format!(
-            "host:127.0.0.1:{}\nx-amz-content-sha256:UNSIGNED-PAYLOAD\nx-amz-date:{time}\n",
-            self.port
-        );
-        let canonical = format!("{method}\n{path}\n{query}\n{signed}\n{SIGNED}\nUNSIGNED-PAYLOAD");
+        let scope = format!("{}/{REGION}/{service}/aws4_request", &time[..8]);
+        let payload = match service {
+            "s3" => "UNSIGNED-PAYLOAD".to_owned(),
+            _ => hex(digest::digest(&digest::SHA256, body).as_ref()),
+        };
+        let signed =
+            format!("host:127.0.0.1:{}\nx-amz-content-sha256:{payload}\nx-amz-date:{time}\n", self.port);
+        let canonical = format!("{method}\n{path}\n{query}\n{signed}\n{SIGNED}\n{payload}");
         let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
         let sign = |key: Vec<u8>, text: &str| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()

@@ -1,0 +1,204 @@
+//! Accidents at the source, which a backup and a mirror must not repeat.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::{ensure_no_topic, ensure_values, write, write_topic};
+use crate::cluster::nodes::Nodes;
+use crate::cluster::rig::client::{Client, Layout};
+use crate::cluster::rig::{TIMEOUT, wait_for};
+use crate::disaster::check::{self, Snapshot};
+use crate::disaster::drill::{self, MIRROR, at};
+use crate::disaster::lab::{Lab, Software};
+use crate::disaster::log::{self, Log};
+use crate::disaster::workload::{self, COPIES, TRANSFERS, Workload};
+use crate::programs::until;
+use crate::server::System;
+use crate::tally::Tally;
+
+pub fn run(tally: &mut Tally, _: System) {
+    type Test = fn(&Lab) -> Result<()>;
+    let tests: [(&str, &str, Test); 5] = [
+        ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
+        ("unclean", "both sides of an unclean election can be restored", unclean_election),
+        ("gap", "a backup reports the records that were deleted before it read them", gap),
+        ("retention", "retention spares restored old records", old_records),
+        (
+            "mirror",
+            "a mirror follows new topics, pauses, and keeps a topic that the source recreates",
+            mirror,
+        ),
+    ];
+    for (dir, name, test) in tests {
+        tally.check(name, || Lab::new(&format!("it-disaster-accidents/{dir}"))?.run(test));
+    }
+}
+
+fn recreate(nodes: &Nodes, topic: &str, values: &[&str]) -> Result<()> {
+    Client::connect(nodes.ports()[0])?.delete_topic(topic)?;
+    until("the deletion", TIMEOUT, || Ok(nodes.view()?.partitions.keys().all(|(name, _)| name != topic)))?;
+    write_topic(nodes, topic, &[], values)
+}
+
+fn deletions(lab: &Lab) -> Result<()> {
+    let source = lab.cluster("source", Software::Ottla, 1)?;
+    let workload = Workload::begin(lab, &source)?;
+    let mut backup = drill::start_backup(lab, &source)?;
+    drill::wait_until_aged(lab, &source)?;
+    let acknowledged = workload.finish(&source)?;
+    let (before, original) = (drill::wait_for_point(lab, &mut backup)?, Snapshot::of_source(&source)?);
+
+    let end = Log::bounds(&source, TRANSFERS, 0)?.end;
+    log::leader(&source, TRANSFERS, 0)?.delete_records(TRANSFERS, end)?;
+    recreate(&source, COPIES, &["new"])?;
+    drill::wait_for_point(lab, &mut backup)?;
+    backup.stop()?;
+
+    let nodes = lab.cluster("restored", Software::Ottla, 1)?;
+    let restore = format!("restore --from URL {}", at(&nodes));
+    lab.fails(&format!("{restore} --at 2020-01-01T00:00:00Z --yes"), "restore point")?;
+    let plan = lab.attempt(&format!("{restore} --at {before}"))?;
+    ensure!(plan.stdout.contains(TRANSFERS), "the plan does not name {TRANSFERS}{}", plan.tail());
+    ensure_no_topic(&nodes)?;
+    lab.succeeds(&format!("{restore} --at {before} --yes"))?;
+    let copy = Snapshot::of_copy(&nodes)?;
+    check::nothing_lost(&original, &copy)?;
+    drill::verify(&original, &nodes, &copy, &acknowledged)?;
+
+    lab.fails(&format!("{restore} --topics {COPIES} --yes"), COPIES)?;
+    let renames = format!("--rename {COPIES}=recreated --rename {TRANSFERS}=trimmed");
+    lab.succeeds(&format!("{restore} --topics {COPIES},{TRANSFERS} {renames} --yes"))?;
+    ensure_values(&nodes, "recreated", &["new"])?;
+    let trimmed = Log::bounds(&nodes, "trimmed", 0)?;
+    ensure!(
+        (trimmed.start, trimmed.end) == (end, end),
+        "the last point has {}..{}",
+        trimmed.start,
+        trimmed.end
+    );
+    drill::continue_on(lab, &nodes, &copy)
+}
+
+fn unclean_election(lab: &Lab) -> Result<()> {
+    const TOPIC: &str = "risky";
+    let mut source =
+        lab.format("source", Software::Ottla, 3, &[("unclean.leader.election.interval.ms", "500")])?;
+    source.start_and_wait()?;
+    let configs = [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")];
+    Client::connect(source.ports()[0])?.create_topic(TOPIC, Layout::On(&[1, 2]), &configs)?;
+    source.whole(TOPIC)?;
+    let mut backup = drill::start_backup(lab, &source)?;
+    write(&source, TOPIC, &["common"])?;
+    drill::wait_for_point(lab, &mut backup)?;
+    source.stop(2)?;
+    write(&source, TOPIC, &["lost-1", "lost-2"])?;
+    let before = drill::wait_for_point(lab, &mut backup)?;
+
+    // The new log outgrows the old one before the backup sees it, so only the leader epochs show the difference.
+    backup.process.pause()?;
+    source.kill(1)?;
+    source.start(2)?;
+    until("the unclean election", TIMEOUT, || Ok(source.leader(TOPIC, 0)? == 2))?;
+    write(&source, TOPIC, &["new-1", "new-2", "new-3"])?;
+    drill::heal(&mut source)?;
+    backup.process.resume()?;
+    drill::wait_for_point(lab, &mut backup)?;
+    backup.stop()?;
+
+    lab.succeeds("backup verify --from URL")?;
+    let nodes = lab.cluster("restored", Software::Ottla, 1)?;
+    lab.succeeds(&format!("restore --from URL {} --at {before} --rename {TOPIC}=before --yes", at(&nodes)))?;
+    ensure_values(&nodes, "before", &["common", "lost-1", "lost-2"])?;
+    lab.succeeds(&format!("restore --from URL {} --yes", at(&nodes)))?;
+    ensure_values(&nodes, TOPIC, &["common", "new-1", "new-2", "new-3"])
+}
+
+fn gap(lab: &Lab) -> Result<()> {
+    let source = lab.cluster("source", Software::Ottla, 1)?;
+    let once = format!("backup run {} --to URL --once", at(&source));
+    let gaps =
+        || lab.json("backup list --from URL")?["gaps"].as_array().cloned().context("the list has no gaps");
+    write_topic(&source, "orders", &[], &["saved"])?;
+    lab.succeeds(&once)?;
+    ensure!(gaps()?.is_empty(), "a complete backup has the gaps {:?}", gaps()?);
+    let (_, before) = drill::points(lab)?.pop().context("--once has left no restore point")?;
+
+    write(&source, "orders", &["missed", "kept"])?;
+    log::leader(&source, "orders", 0)?.delete_records("orders", 2)?;
+    lab.succeeds(&once)?;
+    let gaps = gaps()?;
+    ensure!(gaps.len() == 1 && gaps[0].to_string().contains("orders"), "the gaps are {gaps:?}");
+    lab.succeeds(&format!("restore --from URL {} --at {before} --rename orders=before --yes", at(&source)))?;
+    ensure_values(&source, "before", &["saved"])?;
+    lab.succeeds(&format!("restore --from URL {} --rename orders=after --yes", at(&source)))?;
+    ensure_values(&source, "after", &["kept"])?;
+    ensure!(Log::bounds(&source, "after", 0)?.end == 3, "the record after the gap has another offset");
+    Ok(())
+}
+
+fn old_records(lab: &Lab) -> Result<()> {
+    const HOUR_MS: i64 = 3_600_000;
+    let write_old = |nodes: &Nodes, topic: &str| {
+        workload::create_topic(nodes, topic, 1, &[("retention.ms", &HOUR_MS.to_string())])?;
+        let mut batch = workload::batch_of("old");
+        batch.time -= 2 * HOUR_MS;
+        workload::append(nodes, topic, 0, &batch)
+    };
+    let start = |name: &str, delay_ms: &str| {
+        let settings =
+            [("log.initial.task.delay.ms", delay_ms), ("log.retention.check.interval.ms", delay_ms)];
+        let mut nodes = lab.format(name, Software::Ottla, 1, &settings)?;
+        nodes.start_and_wait().map(|()| nodes)
+    };
+    let source = start("source", &HOUR_MS.to_string())?;
+    write_old(&source, "orders")?;
+    lab.succeeds(&format!("backup run {} --to URL --once", at(&source)))?;
+    let nodes = start("restored", "100")?;
+    lab.succeeds(&format!("restore --from URL {} --yes", at(&nodes)))?;
+    // Two deletions in a row enclose a whole pass.
+    for witness in ["first", "second"] {
+        write_old(&nodes, witness)?;
+        until("a pass of retention", TIMEOUT, || Ok(Log::bounds_now(&nodes, witness, 0)?.start > 0))?;
+    }
+    ensure_values(&nodes, "orders", &["old"])
+}
+
+fn mirror(lab: &Lab) -> Result<()> {
+    let source = lab.cluster("source", Software::Ottla, 1)?;
+    let nodes = lab.cluster("destination", Software::Ottla, 1)?;
+    let command = |verb: &str| format!("mirror {verb} {MIRROR} {}", at(&nodes));
+    let wait_for_status = |goal: &str, holds: &dyn Fn(&Value) -> bool| {
+        wait_for(goal, || {
+            let status = lab.json(&command("status"))?;
+            ensure!(holds(&status), "the status is {status}");
+            Ok(())
+        })
+    };
+    write_topic(&source, "orders", &[], &["one"])?;
+    drill::create_mirror(lab, &source, &nodes)?;
+    drill::wait_for_mirror(lab, &nodes)?;
+    write_topic(&source, "later", &[], &["one"])?;
+    wait_for("the new topic", || nodes.leader("later", 0))?;
+    drill::wait_for_mirror(lab, &nodes)?;
+    ensure_values(&nodes, "later", &["one"])?;
+
+    lab.succeeds(&command("pause"))?;
+    wait_for_status("the pause", &|status| status["state"] == "paused")?;
+    write(&source, "later", &["two"])?;
+    lab.fails(&(command("status") + " --wait 3"), "")?;
+    ensure_values(&nodes, "later", &["one"])?;
+    lab.succeeds(&command("resume"))?;
+    drill::wait_for_mirror(lab, &nodes)?;
+
+    recreate(&source, "orders", &["new-1", "new-2"])?;
+    wait_for_status("a problem with the recreated topic", &|status| {
+        let mut topics = status["topics"].as_array().into_iter().flatten();
+        topics.any(|topic| topic["name"] == "orders" && topic["problem"].is_string())
+    })?;
+    write(&source, "later", &["three"])?;
+    drill::wait_for_mirror(lab, &nodes)?;
+    lab.succeeds(&(command("failover") + " --yes"))?;
+    write(&nodes, "orders", &["two"])?;
+    ensure_values(&nodes, "orders", &["one", "two"])?;
+    ensure_values(&nodes, "later", &["one", "two", "three"])
+}
