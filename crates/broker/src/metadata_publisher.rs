@@ -26,6 +26,7 @@ use uuid::Uuid;
 use crate::alarms::Alarm;
 use crate::config::dynamic::DynamicConfig;
 use crate::config::stores;
+use crate::controller::producer_ids::ProducerIdManager;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::{Lifecycle, Phase};
@@ -52,6 +53,7 @@ pub(crate) struct BrokerMetadataPublisher {
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) logs: LocalLogs,
     pub(crate) coordinators: Coordinators,
+    pub(crate) producer_ids: Arc<ProducerIdManager>,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) cleaners: Arc<LogCleaner>,
     pub(crate) admission: Arc<ConnectionQuotas>,
@@ -73,6 +75,7 @@ impl BrokerMetadataPublisher {
         let is_registered =
             image.broker(me.id).is_some_and(|known| known.incarnation_id == me.incarnation_id);
         self.queues.refresh();
+        self.producer_ids.apply(&delta);
         self.logs.replicas.brokers().update(&image);
         let level = |image: &Image| image.features.level(TRANSACTION_VERSION);
         if level(&image) != level(&self.metadata.image()) {

@@ -52,7 +52,7 @@ pub(crate) struct Services {
     pub(crate) internal_topics: Arc<InternalTopics>,
     /// The channel for transaction and share group requests to other brokers.
     pub(crate) inter_broker: Arc<InterBrokerChannel>,
-    pub(crate) producer_ids: ProducerIdManager,
+    pub(crate) producer_ids: Arc<ProducerIdManager>,
     pub(crate) fetch_sessions: FetchSessionCache,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) movers: Arc<LogDirMover>,

@@ -214,6 +214,7 @@ impl TopicPolicy {
     /// Returns the first rule that `failure` finds a fault with.
     fn check(&self, topic: &str, failure: impl Fn(&Rule) -> Option<String>) -> Result<(), Violation> {
         if INTERNAL.contains(&topic)
+            || topic.starts_with(crate::topic::mirror::TOPIC_PREFIX)
             || self.schemas_topic.as_deref() == Some(topic)
             || self.exempt.as_ref().is_some_and(|it| it.matches(topic) == Ok(true))
         {

@@ -9,6 +9,10 @@ use ottla_protocol::messages::broker_registration_request;
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The raft protocol's feature; its level lives in control records, never in a `FeatureLevelRecord`.
 pub const KRAFT_VERSION: &str = "kraft.version";
+/// Marks a node that can import topics. It is never finalized, so that the cluster can still move to Apache Kafka.
+pub const IMPORT: &str = "ottla.import";
+/// The levels of [`IMPORT`] that this node registers. Level 0 lets an Apache Kafka controller accept the registration.
+pub const IMPORT_LEVELS: LevelRange = LevelRange { min: 0, max: 1 };
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
@@ -306,7 +310,7 @@ pub fn supported_by(offer: FeatureSet) -> BTreeMap<String, LevelRange> {
     names.map(|name| (name.to_owned(), offer.range(name))).collect_btree()
 }
 
-/// Returns [`supported`] in the form of a BrokerRegistration request.
+/// Returns [`supported`] and [`IMPORT`] in the form of a BrokerRegistration request.
 pub fn registered() -> Vec<broker_registration_request::Feature> {
     registered_by(FeatureSet::Finished)
 }
@@ -318,7 +322,7 @@ pub fn registered_by(offer: FeatureSet) -> Vec<broker_registration_request::Feat
         min_supported_version: range.min,
         max_supported_version: range.max,
     };
-    supported_by(offer).into_iter().map(feature).collect()
+    supported_by(offer).into_iter().chain([(IMPORT.to_owned(), IMPORT_LEVELS)]).map(feature).collect()
 }
 
 /// The range this node supports of one feature; unknown features are off.

@@ -184,6 +184,7 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
     };
     let mut response = response.map_err(|error| ToolException::from(error).calling("describeFeatures"))?;
     ToolException::of_item(response.error_code, None)?;
+    response.supported_features.retain(|feature| feature.name != ottla_metadata::features::IMPORT);
     response.supported_features.stable_sort_by(|a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };

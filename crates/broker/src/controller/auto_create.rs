@@ -33,6 +33,8 @@ impl ControllerHost {
             } else if name == ottla_tiering::METADATA_TOPIC {
                 // With a client's default retention, it would lose track of remote segments. Tiered storage creates it.
                 created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
+            } else if name.starts_with(ottla_config::topic::mirror::TOPIC_PREFIX) {
+                created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
             } else if !wanted.iter().any(|other| other.name == name) {
                 wanted.push(creatable(&config, &name));
             }

@@ -47,10 +47,10 @@ impl ControllerHost {
             port: listener.port,
             security_protocol: listener.protocol.id(),
         });
-        let features = features::supported_by(offer).into_iter().map(|(name, range)| ControllerFeature {
-            name,
-            min_supported_version: range.min,
-            max_supported_version: range.max,
+        let features = features::registered_by(offer).into_iter().map(|feature| ControllerFeature {
+            name: feature.name,
+            min_supported_version: feature.min_supported_version,
+            max_supported_version: feature.max_supported_version,
         });
         let request = ControllerRegistrationRequest {
             controller_id: self.channel.own_id(),

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_base::import::STATE_KEY;
+use ottla_config::topic::mirror;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use parking_lot::Mutex;
@@ -56,6 +58,19 @@ impl InternalTopics {
         }
     }
 
+    /// Fails the topics whose settings would start an import or a mirror. That needs ALTER on the cluster, and the client has
+    /// been authorized only to create topics.
+    fn without_imports(&self, mut topics: Vec<CreatableTopic>, pause: Duration) -> Vec<CreatableTopic> {
+        topics.retain(|topic| {
+            let mut keys = topic.configs.iter().map(|config| config.name.as_str());
+            let reserved = keys.find(|key| *key == STATE_KEY || key.starts_with(mirror::KEY_PREFIX));
+            reserved
+                .inspect(|key| self.settle(&topic.name, Err(format!("a topology cannot set {key}")), pause))
+                .is_none()
+        });
+        topics
+    }
+
     /// Creates topics for an authorized client. A topic that fails is not retried for `pause`.
     pub(crate) async fn make(
         self: Arc<Self>,
@@ -64,7 +79,7 @@ impl InternalTopics {
         topics: Vec<CreatableTopic>,
         pause: Duration,
     ) {
-        let topics = self.claim(topics);
+        let topics = self.without_imports(self.claim(topics), pause);
         if topics.is_empty() {
             return;
         }
@@ -96,7 +111,20 @@ impl InternalTopics {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::messages::create_topics_request::CreatableTopicConfig;
+
     use super::*;
+
+    #[test]
+    fn a_topology_cannot_start_an_import_or_a_mirror() {
+        let topics = [("a", STATE_KEY), ("b", mirror::SOURCE), ("c", "retention.ms")].map(|(name, key)| {
+            let configs = vec![CreatableTopicConfig { name: key.into(), value: Some("1".into()) }];
+            CreatableTopic { name: name.into(), configs, ..Default::default() }
+        });
+        let known = InternalTopics::default();
+        assert_eq!(known.without_imports(topics.to_vec(), Duration::from_secs(60)), topics[2..]);
+        assert_eq!(known.failures(&topics).len(), 2);
+    }
 
     #[test]
     fn topic_is_created_once_and_retried_only_after_a_backoff() {

@@ -6,6 +6,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_base::import::{ImportState, Phase, STATE_KEY};
+use ottla_metadata::Delta;
+use ottla_metadata::image::config::{ConfigResource, TOPIC};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AllocateProducerIdsRequest;
 use parking_lot::Mutex;
@@ -30,9 +33,29 @@ pub(crate) struct ProducerIdManager {
 struct Blocks {
     left: Range<i64>,
     next: Range<i64>,
+    /// A block that begins below this may overlap the ids of imported batches.
+    floor: i64,
 }
 
 impl ProducerIdManager {
+    /// Discards the blocks from before the end of an import, including one in flight. The controller has moved past the
+    /// imported producer ids, so later blocks do not overlap them.
+    pub(crate) fn apply(&self, delta: &Delta) {
+        let has_ended = |resource: &ConfigResource| {
+            let [old, new] = [delta.before(), delta.after()].map(|it| it.configs.get(resource, STATE_KEY));
+            let is_ready = |text: &str| text.parse::<ImportState>().is_ok_and(|it| it.phase == Phase::Ready);
+            resource.kind == TOPIC && old != new && new.is_none_or(is_ready)
+        };
+        if delta.changes().configs.iter().any(has_ended) {
+            let (floor, blocks) = (delta.after().next_producer_id.0, &mut *self.blocks.lock());
+            blocks.floor = floor;
+            for block in [&mut blocks.left, &mut blocks.next].into_iter().filter(|block| block.start < floor)
+            {
+                *block = 0..0;
+            }
+        }
+    }
+
     /// Takes an id from the cached blocks, if any is left.
     pub(crate) fn take_cached(&self) -> Option<i64> {
         let mut blocks = self.blocks.lock();
@@ -62,6 +85,7 @@ impl ProducerIdManager {
     fn fill(&self, block: Range<i64>) {
         let mut blocks = self.blocks.lock();
         match blocks.left.is_empty() {
+            _ if block.start < blocks.floor => {}
             true => blocks.left = block,
             false => blocks.next = block,
         }
@@ -135,7 +159,34 @@ async fn allocate(controller: &ControllerHost) -> Result<Range<i64>, ErrorCode> 
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::metadata_records::{ConfigRecord, ProducerIdsRecord};
+
     use super::*;
+
+    #[test]
+    fn blocks_from_before_the_end_of_an_import_are_discarded() {
+        let (ids, mut image) = (ProducerIdManager::default(), ottla_metadata::Image::default());
+        let mut enter = |phase: Option<Phase>, next_producer_id| {
+            let value = phase.map(|it| ImportState::new(it, "m", uuid::Uuid::from_u128(9)).to_string());
+            let (resource_name, name) = ("t".to_owned(), STATE_KEY.to_owned());
+            let mut delta = Delta::new(image.clone());
+            delta.replay(&ConfigRecord { resource_type: TOPIC, resource_name, name, value }.into()).unwrap();
+            delta.replay(&ProducerIdsRecord { next_producer_id, ..Default::default() }.into()).unwrap();
+            ids.apply(&delta);
+            image = delta.after().clone();
+        };
+        ids.fill(0..1000);
+        ids.fill(1000..2000);
+        enter(Some(Phase::Releasing), 3000);
+        assert_eq!(ids.take_cached(), Some(0));
+        enter(Some(Phase::Ready), 9000);
+        ids.fill(2000..3000);
+        assert_eq!(ids.take_cached(), None, "the block in flight is discarded too");
+        ids.fill(9000..10_000);
+        assert_eq!(ids.take_cached(), Some(9000));
+        enter(None, 10_000);
+        assert_eq!(ids.take_cached(), None);
+    }
 
     #[test]
     fn a_block_is_handed_out_once() {

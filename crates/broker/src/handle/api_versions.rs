@@ -1,6 +1,6 @@
 //! ApiVersions (key 18): the APIs that this listener serves, and the cluster's features (KIP-511, KIP-584).
 
-use ottla_metadata::features::{self, FeatureSet};
+use ottla_metadata::features::{self, FeatureSet, LevelRange};
 use ottla_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use ottla_protocol::messages::{ApiVersionsRequestView, ApiVersionsResponse};
 use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
@@ -41,6 +41,11 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Cl
         call.context.telemetry.set_software(name, version);
     }
     let mut response = build_response(call, version, is_served);
+    // Only for Ottla's own clients, so that Apache Kafka's tools list the features that they can change.
+    if request.client_software_name.starts_with("ottla") {
+        let (name, LevelRange { min, max }) = (features::IMPORT.to_owned(), features::IMPORT_LEVELS);
+        response.supported_features.push(SupportedFeatureKey { name, min_version: min, max_version: max });
+    }
     if request.client_software_name == LIVENESS_SOFTWARE {
         let name = client_address_feature(call.context.address);
         response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });

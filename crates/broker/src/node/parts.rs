@@ -10,7 +10,6 @@ use ottla_quota::connections::{self, ConnectionQuotas};
 
 use crate::config::connections::OutboundSecurity;
 use crate::config::dynamic::DynamicConfig;
-use crate::controller::producer_ids::ProducerIdManager;
 use crate::controller::{alter_partition, broker_liveness, expired_tokens, stalled_disks};
 use crate::coordinator::{
     GroupCoordinator, InterBrokerChannel, TransactionCoordinator, TransactionMarkerWriter,
@@ -66,7 +65,7 @@ pub(super) fn services(
         persister,
         internal_topics: Arc::default(),
         inter_broker,
-        producer_ids: ProducerIdManager::default(),
+        producer_ids: Arc::default(),
         fetch_sessions: FetchSessionCache::for_consumers(file.requests.fetch_session_slots.max(0) as usize),
         fetchers: Arc::default(),
         movers: Arc::default(),
@@ -129,6 +128,7 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
             share_coordinator: services.share_coordinator.clone(),
             share: services.share.clone(),
         },
+        producer_ids: services.producer_ids.clone(),
         fetchers: services.fetchers.clone(),
         cleaners: services.cleaners.clone(),
         admission: services.admission.clone(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::import::STATE_KEY;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::alter_configs_request::AlterConfigsRequest;
 use ottla_protocol::messages::alter_configs_response::{
@@ -15,6 +16,7 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::clear_elr_record::ClearElrRecord;
 use ottla_protocol::metadata_records::config_record::ConfigRecord;
 
+use super::import::{self, Imports};
 use super::names::check_topic_name;
 use super::{ApiError, Decision, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
 use crate::image::config::{
@@ -45,6 +47,7 @@ impl View<'_> {
         forwarded: bool,
     ) -> Decision<IncrementalAlterConfigsResponse> {
         let mut records = Vec::new();
+        let mut imports = Imports::default();
         let mut responses = Vec::new();
         let keys = request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str()));
         let counts = count(keys);
@@ -55,6 +58,9 @@ impl View<'_> {
                 continue;
             }
             let result = known_once(key, counts[&key]).and_then(|resource_id| {
+                if import::is_change(resource) {
+                    return self.change_import(resource, &mut imports).map(|()| Vec::new());
+                }
                 let mut operations = BTreeMap::new();
                 for config in &resource.configs {
                     let operation = operation(config.config_operation, config.value.as_deref())?;
@@ -75,11 +81,12 @@ impl View<'_> {
         }
         let mut response = IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses };
         if let Err(error) = self.finish_configs(&mut records) {
+            imports = Imports::default();
             for result in &mut response.responses {
                 (result.error_code, result.error_message) = outcome::<()>(Err(error.clone()));
             }
         }
-        Decision::atomic(records, response).only_validated(request.validate_only)
+        self.with_imports(records, imports, response).only_validated(request.validate_only)
     }
 
     /// Handles the legacy AlterConfigs, which deletes every key that the request omits.
@@ -184,8 +191,12 @@ impl View<'_> {
     ) -> Result<Vec<Record>, ApiError> {
         let nothing = ConfigMap::new();
         let current = self.image.configs.of(resource).map_or(&nothing, |map| map);
-        let gone: Vec<Change> =
-            current.keys().filter(|key| !new.contains_key(*key)).map(|key| (key.clone(), None)).collect();
+        // A client that does not know these keys, or cannot read the secret among them, must not remove them.
+        let is_kept = |key: &str| {
+            resource.kind == TOPIC && (key == STATE_KEY || key.starts_with(super::mirrors::KEY_PREFIX))
+        };
+        let omitted = current.keys().filter(|key| !new.contains_key(*key) && !is_kept(key));
+        let gone: Vec<Change> = omitted.map(|key| (key.clone(), None)).collect();
         let changed = |(key, value): &Change| current.get(key) != value.as_ref() || resource.kind == BROKER;
         let changes: Vec<Change> = new.into_iter().filter(changed).collect();
         self.check_changes(resource, current, &changes, &gone, true, forwarded)?;
@@ -278,6 +289,11 @@ impl View<'_> {
         check_resource(resource)?;
         if changes.iter().any(|(_, value)| value.is_some()) {
             self.check_resource_type(resource.kind)?;
+        }
+        if resource.kind == TOPIC && (!must_exist || self.image.topics.by_name(&resource.name).is_some()) {
+            let old = must_exist.then_some(current);
+            self.check_import_settings(&resource.name, old, &all)?;
+            self.check_mirror_settings(&resource.name, old, &all)?;
         }
         self.rules.validate(resource, &all, current)?;
         if must_exist && resource.kind == TOPIC {

@@ -96,6 +96,8 @@ impl View<'_> {
                 ),
             );
         }
+        self.check_import_may_grow(name)?;
+        super::mirrors::check_partitions(name, existing + additional)?;
         self.rules.check_policy(name, super::TopicChange::Partitions(existing + additional))?;
         // Check the client-supplied count before allocating anything.
         if additional > room {

@@ -130,6 +130,7 @@ impl View<'_> {
         } else {
             self.assigned_partitions(topic)?
         };
+        super::mirrors::check_partitions(name, partitions.len())?;
         let replication_factor = partitions.first().map_or(0, |first| first.replicas.len());
         let change = super::TopicChange::Create {
             partitions: partitions.len(),
@@ -170,7 +171,7 @@ impl View<'_> {
             .collect();
         let set = |(key, value): (&String, &String)| (key.clone(), Operation::Set(Some(value.clone())));
         let operations: BTreeMap<_, _> = requested.iter().map(set).collect_btree();
-        let records = if operations.is_empty() {
+        let records = if operations.is_empty() && !super::mirrors::is_mirror(&topic.name) {
             Vec::new()
         } else {
             self.alter_resource(&ConfigResource::topic(&topic.name), operations, false, forwarded)?

@@ -19,6 +19,8 @@ mod directories;
 mod elect;
 mod features;
 mod heartbeat;
+mod import;
+mod mirrors;
 mod names;
 mod place;
 mod policy;
@@ -329,7 +331,12 @@ impl View<'_> {
 
     fn unclean_election_enabled(&self, topic: &str) -> bool {
         let settings = self.settings;
-        self.image.unclean_election_enabled(topic, settings.node_id, settings.static_unclean_leader_election)
+        !mirrors::is_mirror(topic)
+            && self.image.unclean_election_enabled(
+                topic,
+                settings.node_id,
+                settings.static_unclean_leader_election,
+            )
     }
 }
 

@@ -134,6 +134,7 @@ impl View<'_> {
             self.check_directories(request)?;
         }
         self.check_features(request, context.kraft_version)?;
+        self.check_broker_imports(request)?;
 
         let mut records = Vec::new();
         let mut record = RegisterBrokerRecord {

@@ -9,7 +9,7 @@ use crate::image::config::{ConfigMap, ConfigResource, TOPIC, UNCLEAN_LEADER_ELEC
 const METADATA_TOPIC: &str = "__remote_log_metadata";
 const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 /// Brokers read these from their disks before they can read the store.
-const NEVER_TIERED: [&str; 4] =
+pub(super) const NEVER_TIERED: [&str; 4] =
     [METADATA_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// The only value to which each of these settings of the metadata topic may change.
 const SAFE_VALUES: [(&str, &str); 4] = [

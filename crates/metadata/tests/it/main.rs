@@ -3,6 +3,7 @@
 mod acl_index;
 mod apache_log;
 mod controlled_shutdown;
+mod imports;
 mod many_nodes;
 mod older_releases;
 mod random_walk;

@@ -8,13 +8,14 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 /// Builds ACLs from (permission, principal, operation, resource). A trailing `~` makes a prefixed pattern.
-/// The resource is a topic unless it starts with `group:` or `id:` (a transactional ID).
+/// The resource is a topic unless it starts with `group:`, `cluster:` or `id:` (a transactional ID).
 fn acls(lines: &[(i8, &str, i8, &str)]) -> Acls {
     let entries: Vec<AccessControlEntryRecord> = lines
         .iter()
         .map(|(permission_type, principal, operation, name)| {
             let (resource_type, name) = match name.split_once(':') {
                 Some(("group", group)) => (3, group),
+                Some(("cluster", cluster)) => (4, cluster),
                 Some(("id", id)) => (5, id),
                 _ => (2, *name),
             };

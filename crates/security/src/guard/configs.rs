@@ -1,6 +1,7 @@
 //! Authorization of the config APIs. Topic and group configs are checked against that topic or group, and all
 //! others against the cluster.
 
+use ottla_base::import::CHANGE_KEY;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
@@ -8,6 +9,7 @@ use ottla_protocol::messages::{
     ListConfigResourcesResponse, alter_configs_response, incremental_alter_configs_response,
 };
 
+use super::imports::{self, ImportPermission};
 use super::{
     CLUSTER_DENIED, Decision, GROUP_DENIED, RequestContext, TOPIC_DENIED, default_message,
     rewrite_and_filter, take_denied,
@@ -41,6 +43,26 @@ fn denied<T>(
     })
 }
 
+/// Removes the resources that may not be altered, and returns them with their error codes and messages. `of` also returns
+/// whether the resource changes an import state.
+fn unalterable<T>(
+    resources: &mut Vec<T>,
+    access: &Access,
+    of: impl Fn(&T) -> (i8, &str, bool),
+) -> Vec<(T, i16, Option<String>)> {
+    let denied = denied(resources, access, Operation::AlterConfigs, |resource| {
+        let (kind, name, _) = of(resource);
+        (kind, name)
+    });
+    let permission = ImportPermission::of(access);
+    let restricted = resources.extract_if(.., |resource| {
+        let (kind, name, is_import) = of(resource);
+        kind == TOPIC && (is_import || imports::is_mirror(name)) && permission.is_missing()
+    });
+    let denied = denied.into_iter().map(|(resource, code)| (resource, code, default_message(code)));
+    denied.chain(restricted.map(|resource| (resource, CLUSTER_DENIED, imports::message()))).collect()
+}
+
 pub(super) fn describe(
     request: &mut DescribeConfigsRequest,
     access: &Access,
@@ -68,17 +90,17 @@ pub(super) fn alter(
     access: &Access,
     _: RequestContext<'_>,
 ) -> Decision<AlterConfigsRequest> {
-    let denied = denied(&mut request.resources, access, Operation::AlterConfigs, |resource| {
-        (resource.resource_type, &resource.resource_name)
+    let denied = unalterable(&mut request.resources, access, |resource| {
+        (resource.resource_type, &resource.resource_name, false)
     });
     if denied.is_empty() {
         return Decision::Allow;
     }
     rewrite_and_filter(move |response: &mut AlterConfigsResponse| {
-        response.responses.extend(denied.into_iter().map(|(resource, error_code)| {
+        response.responses.extend(denied.into_iter().map(|(resource, error_code, error_message)| {
             alter_configs_response::AlterConfigsResourceResponse {
                 error_code,
-                error_message: default_message(error_code),
+                error_message,
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name,
             }
@@ -91,17 +113,18 @@ pub(super) fn alter_incremental(
     access: &Access,
     _: RequestContext<'_>,
 ) -> Decision<IncrementalAlterConfigsRequest> {
-    let denied = denied(&mut request.resources, access, Operation::AlterConfigs, |resource| {
-        (resource.resource_type, &resource.resource_name)
+    let denied = unalterable(&mut request.resources, access, |resource| {
+        let is_import = resource.configs.iter().any(|config| config.name == CHANGE_KEY);
+        (resource.resource_type, &resource.resource_name, is_import)
     });
     if denied.is_empty() {
         return Decision::Allow;
     }
     rewrite_and_filter(move |response: &mut IncrementalAlterConfigsResponse| {
-        response.responses.extend(denied.into_iter().map(|(resource, error_code)| {
+        response.responses.extend(denied.into_iter().map(|(resource, error_code, error_message)| {
             incremental_alter_configs_response::AlterConfigsResourceResponse {
                 error_code,
-                error_message: default_message(error_code),
+                error_message,
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name,
             }

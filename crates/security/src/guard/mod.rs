@@ -10,6 +10,7 @@
 mod cluster;
 mod configs;
 mod groups;
+mod imports;
 mod members;
 mod produce_cache;
 mod records;

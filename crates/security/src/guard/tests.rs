@@ -11,6 +11,7 @@ use ottla_protocol::{APIS, ErrorCode};
 use super::*;
 use crate::authorizer::test_access as access;
 
+mod imports;
 mod produce_cache;
 mod shares;
 mod streams;
@@ -27,12 +28,12 @@ fn rights(in_group: i8, with_topic: i8) -> [(i8, &'static str, i8, &'static str)
     [(ALLOW, "alice", in_group, "group:g"), (ALLOW, "alice", with_topic, "t")]
 }
 
-/// Topics `t` and `u` exist.
+/// Topics `t` and `u` exist, and the ID of a mirror's topic is known.
 struct Two;
 
 impl Topics for Two {
     fn name(&self, id: Uuid) -> Option<String> {
-        [(1, "t"), (2, "u")]
+        [(1, "t"), (2, "u"), (imports::MIRROR_ID, imports::MIRROR)]
             .into_iter()
             .find(|(number, _)| Uuid::from_u128(*number) == id)
             .map(|(_, name)| name.to_owned())

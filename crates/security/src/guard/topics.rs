@@ -1,5 +1,6 @@
 //! Authorization of the APIs that describe, create, alter and delete topics.
 
+use ottla_base::import::STATE_KEY;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -11,9 +12,10 @@ use ottla_protocol::messages::{
     DescribeTopicPartitionsResponse, MetadataRequest, MetadataResponse,
 };
 
+use super::imports::{self, ImportPermission};
 use super::{
-    Decision, OPERATIONS_OMITTED, RequestContext, TOPIC_DENIED, UNKNOWN_TOPIC_ID, default_message,
-    filter_response, rewrite_and_filter, take_denied,
+    CLUSTER_DENIED, Decision, OPERATIONS_OMITTED, RequestContext, TOPIC_DENIED, UNKNOWN_TOPIC_ID,
+    default_message, filter_response, rewrite_and_filter, take_denied,
 };
 use crate::authorizer::{Access, Operation, Resource};
 
@@ -152,7 +154,14 @@ pub(super) fn create(
     let is_denied =
         |name: &str| !can_create_any && !access.authorize(Operation::Create, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
-    let (access, version, none_denied) = (access.clone(), context.version, denied.is_empty());
+    let permission = ImportPermission::of(access);
+    let restricted = request.topics.extract_if(.., |topic| {
+        let is_import = topic.configs.iter().any(|config| config.name == STATE_KEY);
+        (is_import || imports::is_mirror(&topic.name)) && permission.is_missing()
+    });
+    let restricted: Vec<_> = restricted.collect();
+    let none_denied = denied.is_empty() && restricted.is_empty();
+    let (access, version) = (access.clone(), context.version);
     let filter = move |response: &mut CreateTopicsResponse| {
         for topic in
             response.topics.iter_mut().filter(|topic| version >= CONFIGS_FROM && topic.error_code == 0)
@@ -169,6 +178,12 @@ pub(super) fn create(
             error_message: Some("Authorization failed.".to_owned()).filter(|_| version >= 1),
             ..Default::default()
         }));
+        response.topics.extend(restricted.into_iter().map(|topic| CreatableTopicResult {
+            name: topic.name,
+            error_code: CLUSTER_DENIED,
+            error_message: imports::message().filter(|_| version >= 1),
+            ..Default::default()
+        }));
     };
     if none_denied { filter_response(filter) } else { rewrite_and_filter(filter) }
 }
@@ -178,21 +193,31 @@ pub(super) fn delete(
     access: &Access,
     context: RequestContext<'_>,
 ) -> Decision<DeleteTopicsRequest> {
-    if access.authorize_silently(Operation::Delete, Resource::Cluster) {
-        return Decision::Allow;
-    }
     let version = context.version;
-    let can_describe = |name: &str| access.authorize(Operation::Describe, Resource::Topic(name));
-    let can_delete = |name: &str| access.authorize(Operation::Delete, Resource::Topic(name));
-    let error_result = |name: Option<String>, topic_id, error_code| DeletableTopicResult {
-        name,
-        topic_id,
-        error_code,
-        error_message: default_message(error_code).filter(|_| version >= 5),
+    let can_delete_any = access.authorize_silently(Operation::Delete, Resource::Cluster);
+    let can = |operation, name: &str| can_delete_any || access.authorize(operation, Resource::Topic(name));
+    let permission = ImportPermission::of(access);
+    // Returns the error code, and whether the client may know the name.
+    let denial = |name: &str| {
+        if !can(Operation::Describe, name) {
+            Some((TOPIC_DENIED, false))
+        } else if !can(Operation::Delete, name) {
+            Some((TOPIC_DENIED, true))
+        } else {
+            (imports::is_mirror(name) && permission.is_missing()).then_some((CLUSTER_DENIED, true))
+        }
     };
-    let names = request.topic_names.extract_if(.., |name| !(can_describe(name) && can_delete(name)));
-    let mut denied: Vec<_> =
-        names.map(|name| error_result(Some(name), uuid::Uuid::nil(), TOPIC_DENIED)).collect();
+    let error_result = |name: Option<String>, topic_id, error_code| {
+        let message =
+            if error_code == CLUSTER_DENIED { imports::message() } else { default_message(error_code) };
+        DeletableTopicResult { name, topic_id, error_code, error_message: message.filter(|_| version >= 5) }
+    };
+    let mut denied = Vec::new();
+    request.topic_names.retain(|name| {
+        let Some((code, _)) = denial(name) else { return true };
+        denied.push(error_result(Some(name.clone()), uuid::Uuid::nil(), code));
+        false
+    });
     request.topics.retain(|topic| {
         let known = topic.name.clone().or_else(|| context.topics.name(topic.topic_id));
         let Some(name) = known else {
@@ -202,12 +227,9 @@ pub(super) fn delete(
             );
             return topic.topic_id.is_nil();
         };
-        let is_visible = can_describe(&name);
-        if is_visible && can_delete(&name) {
-            return true;
-        }
+        let Some((code, is_visible)) = denial(&name) else { return true };
         let name = if is_visible { Some(name) } else { topic.name.clone() };
-        denied.push(error_result(name, topic.topic_id, TOPIC_DENIED));
+        denied.push(error_result(name, topic.topic_id, code));
         false
     });
     if denied.is_empty() {

@@ -109,10 +109,12 @@ fn configs(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 /// Prints the arguments before the exception, as Kafka's tool does, but hides passwords.
 fn while_executing(args: &[String], exception: &ToolException) -> Stop {
-    let shown = args.iter().map(|arg| match arg.split_once("password=") {
-        Some((before, _)) => format!("{before}password=[hidden]"),
-        None => arg.clone(),
-    });
+    let hide = |arg: String, key: &str| match arg.split_once(key) {
+        Some((before, _)) => format!("{before}{key}[hidden]"),
+        None => arg,
+    };
+    let secrets = ["password=", "ottla.mirror.source.config="];
+    let shown = args.iter().map(|arg| secrets.into_iter().fold(arg.clone(), hide));
     let args: Vec<String> = shown.collect();
     Stop::error(format!(
         "Error while executing config command with args '{}'\njava.util.concurrent.ExecutionException: {}",

@@ -40,6 +40,7 @@ impl ConfigRules for Table {
             let wrong = match key.as_str() {
                 "min.insync.replicas" | "retention.ms" | "retention.bytes" => !number,
                 "remote.storage.enable" => false,
+                own if own.starts_with("ottla.") => false,
                 "cleanup.policy" | "unclean.leader.election.enable" | "cordoned.log.dirs" => false,
                 _ => {
                     return Err(ApiError::new(

@@ -190,6 +190,8 @@ fn is_sensitive(known: &[ConfigEntry], key: &str) -> bool {
 fn preview(known: &[ConfigEntry], level: ConfigSource, key: &str, value: Option<&String>) -> ConfigKeyChange {
     let entry = known.iter().find(|entry| entry.name == key);
     let is_sensitive = match level {
+        // This key is described only once it is set.
+        ConfigSource::Topic if key == "ottla.mirror.source.config" => true,
         ConfigSource::Topic => entry.is_some_and(|entry| entry.is_sensitive),
         _ => is_sensitive(known, key),
     };

@@ -222,7 +222,9 @@ async fn features(cluster: &Cluster) -> Result<Vec<FeatureLevel>, ApiError> {
     let response = cluster.any(&request).await?;
     check_code("ApiVersions", response.error_code, None)?;
     let mut features = Vec::new();
-    for supported in response.supported_features {
+    for supported in
+        response.supported_features.into_iter().filter(|it| it.name != ottla_metadata::features::IMPORT)
+    {
         let finalized = response.finalized_features.iter().find(|feature| feature.name == supported.name);
         let level = finalized.map_or(0, |feature| feature.max_version_level);
         let release = MetadataVersion::from_level(level).filter(|_| supported.name == "metadata.version");
