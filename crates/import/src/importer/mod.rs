@@ -4,6 +4,8 @@
 //! [`ImportState`]s, so a new importer that is given the same point continues at any step.
 
 mod queue;
+#[cfg(test)]
+mod regressions;
 mod release;
 #[cfg(test)]
 mod tests;
@@ -13,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_base::mutant;
 use uuid::Uuid;
 
 use crate::command::{Command, Report, Request, Verdict};
@@ -22,6 +25,8 @@ use release::Release;
 
 /// The delay before a failed request is repeated.
 const RETRY_MS: i64 = 100;
+/// For this long, a leader with another import state is assumed to have old metadata. Then the controller is asked.
+const WRONG_STATE_MS: i64 = 3_000;
 /// How far a leader epoch is raised above the source's, so that not every election at the source needs the controller.
 const EPOCH_MARGIN: LeaderEpoch = 16;
 
@@ -99,6 +104,8 @@ struct Topic {
     sent: Option<TopicChange>,
     /// The leader epochs that queued batches need.
     wanted_epochs: BTreeMap<i32, LeaderEpoch>,
+    /// Whether the controller must confirm `state`. Another importer, or its late request, may have changed it.
+    is_doubted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -109,6 +116,8 @@ struct Partition {
     leader_epoch: LeaderEpoch,
     /// Whether the request in flight is a `Finish`.
     is_finishing: bool,
+    /// The time since which the leader reports another import state.
+    wrong_state_ms: Option<i64>,
 }
 
 /// Imports the topics of one restore or mirror.
@@ -143,7 +152,14 @@ impl Importer {
             return;
         }
         let name: Arc<str> = name.into();
-        let topic = Topic { id, state, turn: Turn::default(), sent: None, wanted_epochs: BTreeMap::new() };
+        let topic = Topic {
+            id,
+            state,
+            turn: Turn::default(),
+            sent: None,
+            wanted_epochs: BTreeMap::new(),
+            is_doubted: false,
+        };
         self.topics.entry(name.clone()).or_insert(topic);
         for index in 0..partitions {
             let id = PartitionId::new(name.clone(), index);
@@ -273,13 +289,16 @@ impl Importer {
     fn next_change(&mut self, name: &str) -> Option<TopicChange> {
         let topic = self.topics.get_mut(name)?;
         let mut change = TopicChange::new(topic.id, Some(topic.state.clone()), Some(topic.state.clone()));
-        match &self.release {
-            Some(release) => release.change(name, &mut change, self.next_producer_id)?,
-            None if topic.wanted_epochs.is_empty() => return None,
+        let is_needed = match &self.release {
+            Some(release) => release.change(name, &mut change, self.next_producer_id).is_some(),
             None => {
                 let wanted = topic.wanted_epochs.iter().map(|(index, epoch)| (*index, *epoch));
                 change.min_epochs = wanted.take(TopicChange::MAX_EPOCHS).collect();
+                !change.min_epochs.is_empty()
             }
+        };
+        if !std::mem::take(&mut topic.is_doubted) && !is_needed {
+            return None;
         }
         topic.turn.is_in_flight = true;
         topic.sent = Some(change.clone());
@@ -294,6 +313,17 @@ impl Importer {
             Turn { is_in_flight: false, not_before_ms: now_ms + if is_done { 0 } else { RETRY_MS } };
         let is_finishing = partition.is_finishing;
         self.due.insert(id.clone());
+        match result.as_ref().map(|report| report.verdict) {
+            Ok(Verdict::WrongState) if !mutant::is("importer-awaits-its-state") => {
+                if now_ms - *partition.wrong_state_ms.get_or_insert(now_ms) >= WRONG_STATE_MS {
+                    partition.wrong_state_ms = None;
+                    self.topics.get_mut(&id.topic).into_iter().for_each(|topic| topic.is_doubted = true);
+                    self.due_topics.insert(id.topic.clone());
+                }
+            }
+            Ok(_) => partition.wrong_state_ms = None,
+            Err(_) => {}
+        }
         let result = result.and_then(|report| match report.verdict {
             Verdict::WrongState => {
                 Err(Failure::Retriable(format!("the leader of {id} has another import state for the topic")))

@@ -5,7 +5,7 @@ use ottla_records::{BatchBuilder, NewRecord};
 use super::*;
 use crate::{EPOCH_JUMP, PartitionPoint, TopicPoint};
 
-fn importer(topics: &[(&str, Phase)]) -> Importer {
+pub(super) fn importer(topics: &[(&str, Phase)]) -> Importer {
     let mut importer = Importer::new();
     for (name, phase) in topics {
         importer.add_topic(name, Uuid::from_u128(1), ImportState::new(*phase, "test", Uuid::from_u128(2)), 1);
@@ -19,11 +19,15 @@ fn batch(offset: Offset, epoch: LeaderEpoch) -> Bytes {
     batch.build().into()
 }
 
-fn report(verdict: Verdict, end_offset: Offset, high_watermark: Offset) -> Result<Report, Failure> {
+pub(super) fn report(
+    verdict: Verdict,
+    end_offset: Offset,
+    high_watermark: Offset,
+) -> Result<Report, Failure> {
     Ok(Report { verdict, end_offset, high_watermark, leader_epoch: 5, ..Report::default() })
 }
 
-fn command(importer: &mut Importer, now_ms: i64) -> Command {
+pub(super) fn command(importer: &mut Importer, now_ms: i64) -> Command {
     match &importer.poll(now_ms)[..] {
         [Action::AskLeader(_, request)] => request.command.clone(),
         other => panic!("{other:?}"),
@@ -39,7 +43,7 @@ fn copying() -> (Importer, PartitionId) {
     (importer, id)
 }
 
-fn point(topics: &[&str]) -> Point {
+pub(super) fn point(topics: &[&str]) -> Point {
     let topic =
         |name: &&str| (name.to_string(), TopicPoint::new(String::new(), vec![PartitionPoint::new(0, 2)]));
     Point { topics: topics.iter().map(topic).collect(), next_producer_id: 90, ..Point::default() }

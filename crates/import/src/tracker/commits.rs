@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_base::ids::{Offset, ProducerId};
+use ottla_base::mutant;
 use ottla_protocol::coordinator_records::transaction_log_value::TransactionLogValue;
 
 use super::{Ends, decode};
 use crate::PartitionId;
 
-/// The key type of a transaction's record, and the state in which its commit is decided.
+/// The key type of a transaction's record, and the two states of its commit.
 const TRANSACTION_KEY: [u8; 2] = [0, 0];
 const PREPARE_COMMIT: i8 = 2;
+const COMPLETE_COMMIT: i8 = 4;
 
 #[derive(Debug)]
 pub(super) struct Commit {
@@ -19,7 +21,7 @@ pub(super) struct Commit {
     log: usize,
     /// The offset of PrepareCommit. All records precede it in time, and all markers follow it.
     prepared: Offset,
-    /// The offset of the next state. All markers precede it in time, and the producer's next transaction follows it.
+    /// The offset of CompleteCommit. All markers precede it in time, and the producer's next transaction follows it.
     completed: Option<Offset>,
     pub(super) epoch: i16,
     pub(super) partitions: Vec<PartitionId>,
@@ -71,27 +73,35 @@ impl Commits {
             return Ok(0);
         }
         let value = value.map(|value| decode::<TransactionLogValue>(value, 1)).transpose()?;
+        let is_complete = value.as_ref().is_some_and(|value| value.transaction_status == COMPLETE_COMMIT);
         let Some(value) = value.filter(|value| value.transaction_status == PREPARE_COMMIT) else {
             let commits = self.preparing.remove(key).and_then(|(id, _)| self.by_producer.get_mut(&id));
-            if let Some(commit) = commits.and_then(VecDeque::back_mut) {
-                commit.completed = Some(offset);
+            let Some(commits) = commits else { return Ok(0) };
+            if is_complete || mutant::is("point-counts-revoked-commit") {
+                commits.back_mut().into_iter().for_each(|commit| commit.completed = Some(offset));
+            } else {
+                // The coordinator's write of PrepareCommit has timed out, and it has gone on without it. Or compaction has
+                // removed CompleteCommit, and then no survey needs the commit.
+                commits.pop_back();
             }
             return Ok(0);
         };
-        let last = self.by_producer.get(&value.producer_id).and_then(VecDeque::back);
-        // A coordinator writes the same state again after a timeout.
-        if last.is_some_and(|last| last.completed.is_none() && last.epoch == value.producer_epoch) {
-            return Ok(0);
-        }
-        // Compaction may have removed the state in between.
-        self.replay(log, offset, key, None)?;
-        self.preparing.insert(key.to_vec(), (value.producer_id, log));
         let mut partitions = Vec::new();
         for of_topic in value.transaction_partitions.unwrap_or_default() {
             let topic: Arc<str> = of_topic.topic.into();
             partitions
                 .extend(of_topic.partition_ids.iter().map(|index| PartitionId::new(topic.clone(), *index)));
         }
+        partitions.sort_unstable();
+        let last = self.by_producer.get(&value.producer_id).and_then(VecDeque::back);
+        let last = last.filter(|last| last.completed.is_none() && last.epoch == value.producer_epoch);
+        // A coordinator writes the same state again after a timeout.
+        if last.is_some_and(|last| last.partitions == partitions || mutant::is("point-merges-commits")) {
+            return Ok(0);
+        }
+        // Compaction may have removed the states in between.
+        self.replay(log, offset, key, None)?;
+        self.preparing.insert(key.to_vec(), (value.producer_id, log));
         let added = 1 + partitions.len();
         let commit =
             Commit { log, prepared: offset, completed: None, epoch: value.producer_epoch, partitions };

@@ -179,6 +179,13 @@ impl<'a> Window<'a> {
             }
             let (index, commit) =
                 commit.filter(|(_, it)| it.is_prepared(Reading::Second(self.transactions)))?;
+            // The abort is this transaction's own: the coordinator has revoked PrepareCommit, which was not read yet.
+            if previous_end > 0
+                && commit.is_prepared(Reading::First(self.transactions))
+                && !mutant::is("point-counts-revoked-commit")
+            {
+                return None;
+            }
             *included = (*included).max(index + 1);
             let records = match marker {
                 // A marker without records may be a duplicate.
@@ -223,7 +230,9 @@ impl<'a> Window<'a> {
             // An offset may be inside a batch, but a cut cannot be.
             let mut end = if offset > cut.end_offset { log.batch_end(offset).min(ends.second) } else { 0 };
             for marker in log.markers.iter().take_while(|marker| marker.offset < ends.second) {
-                if marker.is_commit && marker.records.is_some_and(|(first, _)| first < offset) {
+                let is_partial = marker.is_partial && !mutant::is("point-trusts-partial-transaction");
+                let first = if is_partial { Some(0) } else { marker.records.map(|(first, _)| first) };
+                if marker.is_commit && first.is_some_and(|first| first < offset) {
                     end = end.max(marker.offset + 1);
                 }
             }

@@ -1,12 +1,14 @@
 //! The recent transactions of one source partition, as its batches show them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_base::ids::{Offset, ProducerId};
 use ottla_records::{Batch, ControlRecord};
 
 /// A cut that needs the end of a batch which was thinned out moves to a later one.
 const MAX_BATCH_ENDS: usize = 256;
+/// Forgetting these producers only makes some cuts later than necessary.
+const MAX_FOLLOWED: usize = 1_024;
 
 /// The first and the last offset of a transaction's records in one partition.
 pub(super) type Span = (Offset, Offset);
@@ -19,6 +21,8 @@ pub(super) struct Marker {
     pub(super) is_commit: bool,
     /// `None` if the marker is a duplicate, the transaction has no records here, or they were not seen.
     pub(super) records: Option<Span>,
+    /// Whether the transaction may have earlier records here, which were not seen.
+    pub(super) is_partial: bool,
 }
 
 /// The lowest and the highest possible value of a count.
@@ -31,6 +35,8 @@ pub(super) struct Log {
     /// No survey that began below this offset can be used.
     pub(super) valid_from: Offset,
     pub(super) open: BTreeMap<ProducerId, Span>,
+    /// The producers whose current transaction was seen from its start.
+    followed: BTreeSet<ProducerId>,
     /// The markers since the last survey's first reading.
     pub(super) markers: VecDeque<Marker>,
     /// The offset after each batch since the last survey's first reading, thinned out if there are many.
@@ -50,6 +56,18 @@ impl Log {
         self.valid_from = self.valid_from.max(valid_from);
         self.markers = VecDeque::new();
         self.marked = None;
+    }
+
+    /// Forgets the open transactions, because batches are missing.
+    pub(super) fn lose_transactions(&mut self) {
+        self.open.clear();
+        self.followed.clear();
+    }
+
+    fn follow(&mut self, producer_id: ProducerId) {
+        if self.followed.insert(producer_id) && self.followed.len() > MAX_FOLLOWED {
+            self.followed = BTreeSet::from([producer_id]);
+        }
     }
 
     /// Moves the position behind a batch.
@@ -81,12 +99,24 @@ impl Log {
         let producer_id = batch.producer_id;
         if !batch.is_control() {
             self.open.entry(producer_id).or_insert((batch.base_offset, 0)).1 = batch.last_offset();
+            if batch.base_sequence == 0 {
+                self.follow(producer_id);
+            }
         } else if let Some(Ok(record)) = batch.plain_records().and_then(|mut records| records.next())
             && let Ok(ControlRecord::EndTransaction { commit, .. }) = ControlRecord::parse(&record)
         {
             let (offset, epoch) = (batch.base_offset, batch.producer_epoch);
             let records = self.open.remove(&producer_id);
-            self.markers.push_back(Marker { offset, producer_id, epoch, is_commit: commit, records });
+            let is_partial = !self.followed.contains(&producer_id);
+            self.follow(producer_id);
+            self.markers.push_back(Marker {
+                offset,
+                producer_id,
+                epoch,
+                is_commit: commit,
+                records,
+                is_partial,
+            });
         }
     }
 

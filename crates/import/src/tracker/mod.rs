@@ -8,6 +8,8 @@ mod commits;
 mod cut;
 mod log;
 mod offsets;
+#[cfg(test)]
+mod regressions;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -118,6 +120,9 @@ impl Tracker {
     }
 
     /// Expects the partition's batches from `offset` on, and forgets its earlier ones.
+    ///
+    /// Drop a survey that is in progress: its log start offset may precede a gap. If batches are fetched again, also drop the
+    /// points that are not recorded yet, because the source may have compacted their records since.
     pub fn track(&mut self, id: &PartitionId, offset: Offset) {
         self.untrack(id);
         if *id.topic == *TRANSACTIONS_TOPIC && offset > 0 {
@@ -192,7 +197,7 @@ impl Tracker {
             if is_compacted && !mutant::is("point-ignores-compaction") {
                 // Any record below the high watermark may have replaced the missing ones.
                 log.forget(high_watermark.max(end));
-                log.open.clear();
+                log.lose_transactions();
                 if *id.topic == *TRANSACTIONS_TOPIC && !read.as_ref().is_some_and(|read| read.is_compacted) {
                     self.logs.values_mut().for_each(|log| log.marked = None);
                 }

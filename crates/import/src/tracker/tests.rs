@@ -10,18 +10,18 @@ use super::*;
 use crate::GroupOffset;
 
 /// The two partitions of the topic `t`, and one of each coordinator.
-const A: usize = 0;
-const B: usize = 1;
-const OFFSETS: usize = 2;
-const TRANSACTIONS: usize = 3;
+pub(super) const A: usize = 0;
+pub(super) const B: usize = 1;
+pub(super) const OFFSETS: usize = 2;
+pub(super) const TRANSACTIONS: usize = 3;
 
-struct Source {
-    tracker: Tracker,
-    log_ends: [Offset; 4],
+pub(super) struct Source {
+    pub(super) tracker: Tracker,
+    pub(super) log_ends: [Offset; 4],
     readings: [Ends; 4],
 }
 
-fn id(log: usize) -> PartitionId {
+pub(super) fn id(log: usize) -> PartitionId {
     PartitionId::new(["t", "t", OFFSETS_TOPIC, TRANSACTIONS_TOPIC][log], i32::from(log == B))
 }
 
@@ -32,7 +32,7 @@ fn versioned(version: i16, message: &impl Message) -> Vec<u8> {
 }
 
 impl Source {
-    fn new() -> Source {
+    pub(super) fn new() -> Source {
         let mut tracker = Tracker::new(0);
         (0..4).for_each(|log| tracker.track(&id(log), 0));
         Source { tracker, log_ends: [0; 4], readings: Default::default() }
@@ -52,15 +52,15 @@ impl Source {
         self.append(log, &batch.build());
     }
 
-    fn produce(&mut self, producer: ProducerId, logs: &[usize]) {
+    pub(super) fn produce(&mut self, producer: ProducerId, logs: &[usize]) {
         logs.iter().for_each(|log| self.write(*log, Some(producer), b"k", b"v"));
     }
 
-    fn mark(&mut self, producer: ProducerId, log: usize, commit: bool) {
+    pub(super) fn mark(&mut self, producer: ProducerId, log: usize, commit: bool) {
         self.append(log, &end_transaction_batch(self.log_ends[log], 0, 1, (producer, 0), commit, 0));
     }
 
-    fn state(&mut self, producer_id: ProducerId, transaction_status: i8, logs: &[usize]) {
+    pub(super) fn state(&mut self, producer_id: ProducerId, transaction_status: i8, logs: &[usize]) {
         let partition = |log: &usize| PartitionsSchema {
             topic: id(*log).topic.to_string(),
             partition_ids: vec![id(*log).index],
@@ -75,11 +75,11 @@ impl Source {
         self.write(TRANSACTIONS, None, &[0, 0, 0, 1, producer_id as u8], &versioned(0, &value));
     }
 
-    fn prepare(&mut self, producer: ProducerId, logs: &[usize]) {
+    pub(super) fn prepare(&mut self, producer: ProducerId, logs: &[usize]) {
         self.state(producer, 2, logs);
     }
 
-    fn commit(&mut self, producer: ProducerId, logs: &[usize]) {
+    pub(super) fn commit(&mut self, producer: ProducerId, logs: &[usize]) {
         self.prepare(producer, logs);
         logs.iter().for_each(|log| self.mark(producer, *log, true));
         self.state(producer, 4, &[]);
@@ -91,20 +91,20 @@ impl Source {
     }
 
     /// Commits the offset of the group `g` for partition A.
-    fn commit_offset(&mut self, producer: Option<ProducerId>, offset: Offset) {
+    pub(super) fn commit_offset(&mut self, producer: Option<ProducerId>, offset: Offset) {
         let key = OffsetCommitKey { group: "g".into(), topic: "t".into(), partition: 0 };
         let value = OffsetCommitValue { offset, leader_epoch: 0, ..Default::default() };
         self.write(OFFSETS, producer, &[&[0, 1], &versioned(0, &key)[2..]].concat(), &versioned(3, &value));
     }
 
     /// Makes the first two steps of a survey, and the first reading of `logs`.
-    fn begin(&mut self, logs: &[usize]) {
+    pub(super) fn begin(&mut self, logs: &[usize]) {
         self.readings[OFFSETS].before = self.log_ends[OFFSETS];
         self.first(&[TRANSACTIONS]);
         self.first(logs);
     }
 
-    fn first(&mut self, logs: &[usize]) {
+    pub(super) fn first(&mut self, logs: &[usize]) {
         logs.iter().for_each(|log| self.readings[*log].first = self.log_ends[*log]);
     }
 
@@ -115,24 +115,24 @@ impl Source {
         self.tracker.poll()
     }
 
-    fn end(&mut self) -> Option<Point> {
+    pub(super) fn end(&mut self) -> Option<Point> {
         self.end_with(|ends| Coordinators::Logs {
             offsets: vec![ends[OFFSETS]],
             transactions: vec![ends[TRANSACTIONS]],
         })
     }
 
-    fn survey(&mut self) -> Option<Point> {
+    pub(super) fn survey(&mut self) -> Option<Point> {
         self.begin(&[A, B, OFFSETS]);
         self.end()
     }
 }
 
-fn cut(point: &Point) -> Vec<(Offset, &[ProducerId])> {
+pub(super) fn cut(point: &Point) -> Vec<(Offset, &[ProducerId])> {
     point.topics["t"].partitions.iter().map(|it| (it.end_offset, &it.commits[..])).collect()
 }
 
-fn group_offset(point: &Point) -> Option<Offset> {
+pub(super) fn group_offset(point: &Point) -> Option<Offset> {
     Some(point.groups.get("g")?["t"][&0].offset)
 }
 
