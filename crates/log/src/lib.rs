@@ -28,6 +28,7 @@ pub mod map;
 mod producers;
 mod segment;
 mod slice;
+mod truncations;
 mod walk;
 
 #[cfg(any(test, feature = "async"))]

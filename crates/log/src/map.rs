@@ -17,6 +17,8 @@ use memmap2::{Mmap, MmapOptions};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
+use crate::truncations::Truncations;
+
 /// The size of a window.
 const WINDOW: u64 = 2 << 20;
 /// The most buffers that the kernel accepts per call (`IOV_MAX`).
@@ -27,6 +29,7 @@ const MAX_BUFFERS: usize = 1024;
 pub struct Windows {
     max: usize,
     kept: Mutex<VecDeque<Kept>>,
+    pub(crate) truncations: Truncations,
 }
 
 #[derive(Debug)]
@@ -68,7 +71,11 @@ impl Windows {
     /// Creates a cache of at most `budget` bytes, but at least one window. Evicted windows stay mapped while
     /// in use.
     pub fn new(budget: usize) -> Arc<Windows> {
-        Arc::new(Windows { max: (budget / WINDOW as usize).max(1), kept: Mutex::default() })
+        Arc::new(Windows {
+            max: (budget / WINDOW as usize).max(1),
+            kept: Mutex::default(),
+            truncations: Truncations::default(),
+        })
     }
 
     /// Returns the size of the cached windows.

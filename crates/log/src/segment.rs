@@ -422,6 +422,7 @@ impl Segment {
             Some(Located { position, .. }) => {
                 let (file, reason) = (files.path_of(FileKind::Log), RemovalReason::Truncation);
                 files.dir.report_removal(&file, Some(position.into()), reason);
+                files.dir.windows().truncations.record(self.key, position);
                 files.truncate(FileKind::Log, position.into())?;
                 std::mem::replace(&mut self.size, position) - position
             }

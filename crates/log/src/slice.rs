@@ -12,7 +12,7 @@ use crate::map::{Mapped, Windows};
 /// slice).
 ///
 /// It keeps the file open and needs no lock, so it stays readable after the segment is rolled, renamed or
-/// deleted. If the log is truncated meanwhile, reads fail or return the bytes written there since. Reads
+/// deleted. If the log is truncated meanwhile, reads of the removed bytes fail. Reads
 /// block on disk I/O. A slice of batches from remote storage is in memory instead.
 #[derive(Debug, Clone)]
 pub struct Slice {
@@ -23,7 +23,7 @@ pub struct Slice {
 
 #[derive(Debug, Clone)]
 enum Source {
-    File { key: u64, file: Arc<dyn DiskFile>, windows: Arc<Windows> },
+    File { key: u64, file: Arc<dyn DiskFile>, windows: Arc<Windows>, truncations: u32 },
     Memory(Bytes),
 }
 
@@ -55,7 +55,15 @@ impl Slice {
         position: u32,
         len: u32,
     ) -> Slice {
-        Slice { source: Source::File { key, file, windows }, position, len }
+        let truncations = windows.truncations.count();
+        Slice { source: Source::File { key, file, windows, truncations }, position, len }
+    }
+
+    /// Whether a truncation of the log has removed some of the first `len` bytes.
+    #[inline]
+    fn is_removed_before(&self, len: usize) -> bool {
+        let Source::File { key, windows, truncations, .. } = &self.source else { return false };
+        windows.truncations.have_removed(*truncations, *key, self.position() + len as u64)
     }
 
     /// Returns the length in bytes.
@@ -98,7 +106,10 @@ impl Slice {
                 buf.copy_from_slice(&bytes[self.position as usize + skip..][..buf.len()])
             }
             Source::File { file, .. } => {
-                if !buf.is_empty() && file.read_at(buf, self.position() + skip as u64)? < buf.len() {
+                if !buf.is_empty()
+                    && (file.read_at(buf, self.position() + skip as u64)? < buf.len()
+                        || self.is_removed_before(skip + buf.len()))
+                {
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
             }
@@ -116,13 +127,14 @@ impl Slice {
     /// Memory-maps the slice for [`write_gathered`](crate::map::write_gathered). Returns `None` for
     /// [`Slice::empty`], for a slice in memory and on a simulated disk.
     pub fn map(&self) -> io::Result<Option<Mapped>> {
-        let Source::File { key, file, windows } = &self.source else { return Ok(None) };
+        let Source::File { key, file, windows, .. } = &self.source else { return Ok(None) };
         let Some(file) = file.as_std() else { return Ok(None) };
         windows.map(*key, file, self.position(), self.len()).map(Some)
     }
 
     /// Returns the underlying file, for `sendfile` from [`Slice::position`]. Returns `None` for
-    /// [`Slice::empty`], for a slice in memory and on a simulated disk.
+    /// [`Slice::empty`], for a slice in memory and on a simulated disk. [Read](Slice::read_at) the last byte first, because
+    /// the file has other batches in this place after a truncation.
     pub fn file(&self) -> Option<&std::fs::File> {
         match &self.source {
             Source::File { file, .. } => file.as_std(),

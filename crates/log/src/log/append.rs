@@ -11,9 +11,11 @@ use ottla_records::{Entry, EntryError, HEADER_SIZE};
 use smallvec::SmallVec;
 
 use super::Log;
+use super::import::is_jump;
 use crate::error::{AppendError, Error};
 use crate::index::{AbortedTxn, FileKind};
 use crate::producers::{Checked, Incoming, Origin, Transaction, Update};
+use crate::segment::MAX_SIZE;
 
 /// The parameters of [`Log::append_as_leader`].
 #[derive(Debug, Clone, Copy)]
@@ -217,8 +219,9 @@ impl Log {
                 }
             }
             let size = entry.bytes().len();
-            if size > self.config.segment_bytes as usize {
-                return Err(AppendError::LargerThanSegment { size, max: self.config.segment_bytes });
+            // The batch is in another log already. If it exceeds `segment.bytes`, it gets a segment of its own.
+            if size > MAX_SIZE as usize {
+                return Err(AppendError::LargerThanSegment { size, max: MAX_SIZE });
             }
             let last_offset = entry.last_offset();
             let base_offset = entry.as_batch().map_or(last_offset, |batch| batch.base_offset);
@@ -262,6 +265,9 @@ impl Log {
     ) -> Result<bool, AppendError> {
         let mut any_rolled = false;
         while let Some(first) = written.first() {
+            if !self.producers.is_empty() && is_jump(self.epoch_before(self.end), first.leader_epoch) {
+                self.forget_producers_before(self.end)?;
+            }
             any_rolled |= self.roll_if_needed(
                 now_ms,
                 first.size as usize,
@@ -272,7 +278,9 @@ impl Log {
             let (mut run, mut len) = (1, first.size as usize);
             while let Some(batch) = written.get(run) {
                 let size = len + batch.size as usize;
-                if self.should_roll(now_ms, size, batch.max_timestamp, batch.last_offset)? {
+                if is_jump(Some(written[run - 1].leader_epoch), batch.leader_epoch)
+                    || self.should_roll(now_ms, size, batch.max_timestamp, batch.last_offset)?
+                {
                     break;
                 }
                 (run, len) = (run + 1, size);
@@ -285,6 +293,10 @@ impl Log {
             let Checked::New(update) = checked else {
                 unreachable!("LOG-15: replicated batches are not compared with older ones");
             };
+            // An epoch that began without records must not hide that these batches continue the previous one.
+            if self.latest_epoch().is_some_and(|latest| latest != first.leader_epoch) {
+                self.epochs.truncate_end(self.end);
+            }
             self.write(now_ms, &mut [IoSlice::new(&bytes[..len])], now, update)?;
             (written, bytes, incoming) = (later, &bytes[len..], &incoming[batches..]);
         }

@@ -119,8 +119,14 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the boundary files after segments that are durable. Those of unverified gaps stay.
+    /// Removes the boundary files after segments that are durable. Those of gaps stay, because recovery starts at the
+    /// checkpointed recovery point, which may be lower.
     pub(super) fn prune_boundaries(&mut self, durable: Offset) -> Result<(), Error> {
+        self.remove_boundaries(|it| it.base <= durable && it.previous_end == Some(it.base))
+    }
+
+    /// Removes the boundary files below a checkpointed recovery point. Those of unverified gaps stay.
+    pub(super) fn prune_checkpointed_boundaries(&mut self, durable: Offset) -> Result<(), Error> {
         self.remove_boundaries(|boundary| boundary.base <= durable && boundary.previous_end.is_some())
     }
 

@@ -96,7 +96,10 @@ impl Log {
                 continue;
             }
             let files = previous.files(&self.dir, &self.path);
-            if previous.next_offset(files)? <= base {
+            let end = previous.next_offset(files)?;
+            // A snapshot may be left at the start of a gap.
+            let is_gap = self.boundary_at(next.base).is_some_and(|it| it.previous_end == Some(end));
+            if end <= base && !is_gap {
                 let reason =
                     format!("the file is missing, and with it the offsets {base} to {}", next.base - 1);
                 return Err(SegmentFiles { base, ..files }.corrupt(FileKind::Log, 0, reason));

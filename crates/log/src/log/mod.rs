@@ -6,6 +6,7 @@ mod close;
 mod compact;
 mod damage;
 mod identity;
+mod import;
 mod leftovers;
 mod lost_epochs;
 mod open;
@@ -95,6 +96,8 @@ pub struct Log {
     first_dirty: Offset,
     /// The first offset that may not match the leader's log; see [`Log::confirm`].
     unconfirmed: Offset,
+    /// See [`Log::set_hold`].
+    hold: Option<Offset>,
     recent: RecentBatches,
     /// The append time of the oldest unflushed record. Meaningless if there is none.
     unflushed_since_ms: i64,

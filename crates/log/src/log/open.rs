@@ -362,6 +362,9 @@ impl Log {
         log.load_boundaries()?;
         if options.clean {
             log.prune_boundaries(log.recovery_point)?;
+            if log.config.compact {
+                log.prune_checkpointed_boundaries(options.recovery_point)?;
+            }
         }
         log.update_seals()?;
         Ok((log, report))
@@ -450,6 +453,7 @@ impl Log {
             recovery_point: options.recovery_point.max(0),
             first_dirty: 0,
             unconfirmed: Offset::MAX,
+            hold: None,
             recent: RecentBatches::default(),
             unflushed_since_ms: options.now_ms,
             truncations: 0,

@@ -1,11 +1,12 @@
 //! Crash recovery: verifies batches and rebuilds indexes, leader epochs and producer state (Kafka:
 //! `LogLoader.recoverLog`).
 
-use ottla_records::ids::Offset;
+use ottla_records::ids::{LeaderEpoch, Offset};
 use ottla_records::mutant;
 
 use super::Log;
 use super::damage::{InvalidBatch, has_blank_sector};
+use super::import::is_jump;
 use super::open::{LoadReport, OpenOptions, Repair};
 use crate::dir::RemovalReason;
 use crate::error::Error;
@@ -224,6 +225,7 @@ impl Log {
             report.segments_checked += 1;
             return Ok(producers);
         }
+        let mut epoch = self.epoch_before(base);
         let Log { dir, path, segments, epochs, config, .. } = self;
         let segment = &mut segments[at];
         let files = segment.files(dir, path);
@@ -260,7 +262,7 @@ impl Log {
             if let Some(batch) = entry.as_batch() {
                 epochs.found(batch.partition_leader_epoch, base_offset);
                 let incoming = Incoming { batch: *batch, base_offset, max_timestamp: batch.max_timestamp };
-                replay(&mut producers, &incoming, Some((files, segment)))?;
+                replay(&mut producers, &mut epoch, &incoming, Some((files, segment)))?;
             }
             producers.end_offset = last_offset.saturating_add(1);
         }
@@ -331,7 +333,7 @@ impl Log {
             producers.end_offset = offset;
             return Ok(());
         }
-        let first = self.segment_at(from);
+        let (first, mut epoch) = (self.segment_at(from), self.epoch_before(from));
         for segment in self.segments[first..].iter().take_while(|segment| segment.base < offset) {
             let files = segment.files(&self.dir, &self.path);
             let Some(located) = segment.locate(files, producers.end_offset)? else { continue };
@@ -345,7 +347,12 @@ impl Log {
                 }
                 if let Some(batch) = entry.as_batch() {
                     let (base_offset, max_timestamp) = (batch.base_offset, batch.max_timestamp);
-                    replay(producers, &Incoming { batch: *batch, base_offset, max_timestamp }, None)?;
+                    replay(
+                        producers,
+                        &mut epoch,
+                        &Incoming { batch: *batch, base_offset, max_timestamp },
+                        None,
+                    )?;
                 }
                 producers.end_offset = entry.last_offset().saturating_add(1);
             }
@@ -356,12 +363,17 @@ impl Log {
 }
 
 /// Applies a stored batch to the producer state, and to the transaction index if its segment is being
-/// recovered.
+/// recovered. `epoch` is the leader epoch of the previous batch, and becomes this one's.
 fn replay(
     producers: &mut Producers,
+    epoch: &mut Option<LeaderEpoch>,
     incoming: &Incoming<'_>,
     mut recovered: Option<(SegmentFiles<'_>, &mut Segment)>,
 ) -> Result<(), Error> {
+    let next = incoming.batch.partition_leader_epoch;
+    if is_jump(epoch.replace(next), next) {
+        producers.forget_before(incoming.base_offset, true);
+    }
     if !incoming.batch.has_producer_id() {
         return Ok(());
     }

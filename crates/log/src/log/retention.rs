@@ -89,7 +89,7 @@ impl Log {
     /// [`LogDir::remove_deleted_files`]: crate::LogDir::remove_deleted_files
     pub fn apply_retention(&mut self, now_ms: i64) -> Result<Deleted, Error> {
         let below_start = self.delete_below_start(now_ms)?;
-        if !self.config.delete {
+        if !self.config.delete || self.hold.is_some() {
             return Ok(Deleted { below_start, ..Deleted::default() });
         }
         let by_size = self.delete_first(
@@ -127,6 +127,9 @@ impl Log {
     /// Returns the number deleted.
     pub fn delete_oldest(&mut self, count: usize, now_ms: i64) -> Result<usize, Error> {
         self.dir.check()?;
+        if self.hold.is_some() {
+            return Ok(0);
+        }
         self.delete_first(count.min(self.segments.len() - 1), RemovalReason::SizeLimit, now_ms)
     }
 

@@ -31,6 +31,7 @@ impl Log {
         self.producers.snapshot_offset = snapshot_offset;
         self.set_high_watermark(before.high_watermark);
         self.unconfirmed = before.unconfirmed;
+        self.hold = before.hold;
         self.truncations = before.truncations.wrapping_add(1);
         self.config = before.config.clone();
     }

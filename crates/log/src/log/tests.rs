@@ -6,6 +6,7 @@ mod crash;
 mod damage;
 mod full;
 mod hostile;
+mod import;
 mod kafka_files;
 mod model;
 mod pending_flush;

@@ -260,7 +260,7 @@ impl Log {
         written
     }
 
-    fn write_durable_snapshot(&mut self, prefix: &LogPrefix) -> Result<(), Error> {
+    pub(super) fn write_durable_snapshot(&mut self, prefix: &LogPrefix) -> Result<(), Error> {
         let path = self.snapshot_path(prefix.end);
         self.dir.changed(
             "write",

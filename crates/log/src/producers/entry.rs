@@ -99,6 +99,14 @@ impl ProducerEntry {
         }
     }
 
+    /// Returns whether there were any.
+    pub(super) fn forget_batches_before(&mut self, offset: Offset) -> bool {
+        let old = self.batches().partition_point(|batch| batch.last_offset < offset);
+        self.batches.rotate_left(old);
+        self.count -= old as u8;
+        old > 0
+    }
+
     pub(super) fn add_batch(&mut self, epoch: ProducerEpoch, batch: AppendedBatch) {
         self.set_epoch(epoch);
         if usize::from(self.count) == BATCHES_REMEMBERED {

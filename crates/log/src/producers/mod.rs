@@ -135,6 +135,19 @@ impl Producers {
         before - self.entries.len()
     }
 
+    /// Forgets the batches before `offset`, and the producers that have no others. A producer of which only a marker is known
+    /// is forgotten if `offset` `is_end` of the log. Those with an open transaction stay. Returns whether anything changed.
+    pub(crate) fn forget_before(&mut self, offset: Offset, is_end: bool) -> bool {
+        let mut is_changed = false;
+        self.entries.retain(|_, entry| {
+            let is_old =
+                entry.open_transaction().is_none() && (entry.forget_batches_before(offset) || is_end);
+            is_changed |= is_old;
+            !is_old || !entry.batches().is_empty()
+        });
+        is_changed
+    }
+
     pub(crate) fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.entries.get(&id)
     }

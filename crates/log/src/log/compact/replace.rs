@@ -61,12 +61,13 @@ impl Log {
         let replaced = at.map(|at| at..at + sources.len()).filter(|range| {
             // Compaction never reads the active segment.
             range.end < self.segments.len()
+                && self.hold.is_none_or(|hold| self.segments[range.end].base < hold)
                 && rewritten.truncations == self.truncations
                 && self.segments[range.clone()].iter().map(|segment| &segment.key).eq(sources)
         });
         let Some(replaced) = replaced else { return Ok(None) };
         // The replaced segments are durable, and the new ones end elsewhere.
-        self.prune_boundaries(self.segments[replaced.end].base)?;
+        self.prune_checkpointed_boundaries(self.segments[replaced.end].base)?;
         if let Err(error) = self.rename_all(&rewritten.output.segments, UNFINISHED, FINISHED) {
             // The old segments are intact. Remove the partial `.swap` set so that startup does not treat it
             // as complete.

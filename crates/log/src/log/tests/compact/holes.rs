@@ -113,5 +113,12 @@ fn boundary_files_are_removed_once_their_segments_are_durable_or_gone() {
     assert_eq!(boundary_files(&bench), left);
     log.flush(NOW).unwrap();
     log.apply_retention(NOW).unwrap();
+    assert_eq!(
+        boundary_files(&bench),
+        left[1..],
+        "a gap needs its file until the recovery point is checkpointed"
+    );
+    log.close().unwrap();
+    drop(bench.open(true, 12));
     assert_eq!(boundary_files(&bench), [""; 0]);
 }
