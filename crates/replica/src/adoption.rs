@@ -98,6 +98,7 @@ impl Replica {
         self.tier_hold = TierHold::None;
         let open = self.abort_open_transactions(host);
         self.tier_hold = hold;
+        self.forget_copied_producers();
         warn!(
             "the log of {self:?} ended at offset {end}, but tiered storage has the offsets {start} to {}; continuing after them",
             segment.end_offset

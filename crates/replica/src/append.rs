@@ -1,5 +1,6 @@
 //! The leader's append path (Kafka's `Partition.appendRecordsToLeader`).
 
+use ottla_import::Phase;
 use ottla_log::{AppendError, Error, LeaderAppend, Origin, Transaction, VerificationGuard};
 use ottla_protocol::ErrorCode;
 use ottla_records::control::end_transaction_batch;
@@ -78,7 +79,7 @@ impl Replica {
         Ok(ProduceRules::of(&self.config))
     }
 
-    fn check_in_sync(&self) -> Result<(), ErrorCode> {
+    pub(crate) fn check_in_sync(&self) -> Result<(), ErrorCode> {
         match &self.role {
             Role::Leads(leader) if leader.admits() != Admission::Admitted => {
                 Err(ErrorCode::NotEnoughReplicas)
@@ -99,6 +100,9 @@ impl Replica {
         host: &impl Host,
     ) -> Result<Appended, AppendRejection> {
         self.check_leader(-1).map_err(AppendRejection::Code)?;
+        if self.config.import().is_some() {
+            return Err(self.read_only());
+        }
         if let (Some(batch), Some(log)) = (ProducerBatch::of(accepted.batch.header()), &self.log)
             && log.producer(batch.producer_id()).is_none()
             && !host.admits_first_batch(batch)
@@ -152,6 +156,9 @@ impl Replica {
         if self.check_leader(-1).is_err() || self.leader_epoch != leader_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        if let Some(result) = self.withhold(&batch) {
+            return result;
+        }
         // Coordinator writes have the durability of acks=all.
         self.check_in_sync()?;
         let transaction = check.with(host);
@@ -179,22 +186,16 @@ impl Replica {
     /// Aborts the transactions whose markers were lost, and returns their number. The producer's next marker would otherwise
     /// decide them. The ISR may be too small, because the markers must precede every other append.
     pub(crate) fn abort_open_transactions(&mut self, host: &impl Host) -> usize {
-        let (now_ms, leader_epoch) = (host.wall_ms(), self.leader_epoch);
-        let producers = self.log.iter().flat_map(|log| log.producers());
-        let mut open: Vec<_> = producers
-            .filter_map(|(id, it)| {
-                Some((it.open_transaction()?, (id, it.epoch), it.coordinator_epoch.max(0)))
-            })
-            .collect();
-        open.sort_unstable();
+        // An import brings these markers again, at their own offsets.
+        if self.config.import().is_some()
+            && !matches!(self.import_phase(), Some(Phase::Frozen | Phase::Ready))
+        {
+            return 0;
+        }
         let mut aborted = 0;
-        for (_, producer, coordinator_epoch) in open {
-            let marker = end_transaction_batch(0, -1, now_ms, producer, false, coordinator_epoch);
-            let batch = Batch::parse(&marker).expect("REPLICA-2 a batch that was built can be parsed");
-            let transaction = TransactionCheck::default().with(host);
-            let append = LeaderAppend { now_ms, leader_epoch, origin: Origin::Coordinator, transaction };
-            let accepted = Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) };
-            match self.write(&append, accepted, host) {
+        for (producer, coordinator_epoch) in self.open_transactions() {
+            let marker = end_transaction_batch(0, -1, host.wall_ms(), producer, false, coordinator_epoch);
+            match self.write_own(&marker, host) {
                 Ok(_) => aborted += 1,
                 Err(why) => error!(
                     "failed to abort the transaction of producer {} in {self:?}: {why:?}; abort it with kafka-transactions.sh",
@@ -203,6 +204,29 @@ impl Replica {
             }
         }
         aborted
+    }
+
+    /// Returns the ID and epoch of each producer with an open transaction, and a coordinator epoch for its marker. The oldest
+    /// transaction comes first.
+    pub(crate) fn open_transactions(&self) -> Vec<((i64, i16), i32)> {
+        let producers = self.log.iter().flat_map(|log| log.producers());
+        let mut open: Vec<_> = producers
+            .filter_map(|(id, it)| {
+                Some((it.open_transaction()?, (id, it.epoch), it.coordinator_epoch.max(0)))
+            })
+            .collect();
+        open.sort_unstable();
+        open.into_iter().map(|(_, producer, coordinator_epoch)| (producer, coordinator_epoch)).collect()
+    }
+
+    /// Appends a batch that this replica built, whatever the size of the ISR.
+    pub(crate) fn write_own(&mut self, batch: &[u8], host: &impl Host) -> Result<Appended, AppendRejection> {
+        let batch = Batch::parse(batch).expect("REPLICA-2 a batch that was built can be parsed");
+        let (now_ms, leader_epoch) = (host.wall_ms(), self.leader_epoch);
+        let transaction = TransactionCheck::default().with(host);
+        let append = LeaderAppend { now_ms, leader_epoch, origin: Origin::Coordinator, transaction };
+        let accepted = Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) };
+        self.write(&append, accepted, host)
     }
 
     fn write(

@@ -137,7 +137,7 @@ impl Replica {
         match step {
             Step::Stale | Step::Nothing => {}
             Step::Truncate { to, lost } => {
-                if lost > 0 {
+                if lost > 0 && self.config.import().is_none() {
                     warn!(
                         "[ReplicaFetcher partition={self:?}] truncating to offset {to}, below the high watermark: discarding {lost} committed records"
                     );
@@ -145,7 +145,7 @@ impl Replica {
                 self.truncate(to, host);
             }
             Step::StartAt { offset, lost } => {
-                if lost > 0 {
+                if lost > 0 && self.config.import().is_none() {
                     warn!(
                         "[ReplicaFetcher partition={self:?}] truncating the whole log to start at offset {offset}: discarding {lost} committed records"
                     );
@@ -230,6 +230,11 @@ impl Replica {
                 if log.unverified_gap().is_some_and(|gap| to <= gap) {
                     log.accept_gaps()?;
                 }
+                // A release relies on this truncation as it does on the append of a marker.
+                if changed && log.hold().is_some() && log.config().flush_messages < i64::MAX {
+                    log.sync_emptied_segment()?;
+                    log.flush(host.wall_ms())?;
+                }
                 Ok(changed)
             });
         match done {
@@ -279,7 +284,12 @@ impl Replica {
 
 /// Does what can fail before the records from `offset` on are removed and the log continues at `new_end`. That
 /// includes lowering the recovery point checkpoint, because a log that is found to end below it counts as damaged.
-fn prepare_truncation(log: &Log, offset: i64, new_end: i64, host: &impl Host) -> Result<(), Error> {
+pub(crate) fn prepare_truncation(
+    log: &Log,
+    offset: i64,
+    new_end: i64,
+    host: &impl Host,
+) -> Result<(), Error> {
     if offset >= log.log_end() {
         return Ok(());
     }

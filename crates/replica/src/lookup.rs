@@ -205,12 +205,15 @@ impl Replica {
     /// [`Replica::deletion_progress`] shows when that can no longer be undone.
     ///
     /// # Errors
-    /// This broker is not the leader, the topic has only `cleanup.policy=compact`, the offset is above the
+    /// This broker is not the leader, the topic has only `cleanup.policy=compact` or is being imported, the offset is above the
     /// high watermark, or the disk failed.
     pub fn delete_records(&mut self, offset: i64, host: &impl Host) -> Result<i64, ErrorCode> {
         self.check_leader(-1)?;
         let Some(log) = &mut self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
         let cleanup = self.config.cleanup;
+        if self.config.import().is_some() {
+            return Err(ErrorCode::PolicyViolation);
+        }
         if cleanup.compact && !cleanup.delete {
             // A compacted topic drops records by key, not by offset. A topic with no cleanup policy keeps
             // them until DeleteRecords removes them.

@@ -11,6 +11,7 @@ use crate::adoption::TierHold;
 use crate::effects::{Effects, NotifiedOffsets};
 use crate::flush::SegmentFlush;
 use crate::host::Host;
+use crate::import::ImportProgress;
 use crate::log_start::LogStartCheckpoint;
 use crate::role::Role;
 use crate::storage::log_config;
@@ -31,6 +32,7 @@ pub struct Replica {
     pub(crate) notified: NotifiedOffsets,
     pub(crate) segment_flush: SegmentFlush,
     pub(crate) log_start: LogStartCheckpoint,
+    pub(crate) import: ImportProgress,
 }
 
 impl Replica {
@@ -38,6 +40,7 @@ impl Replica {
     #[must_use]
     pub fn new(mut log: Log, config: Arc<TopicRules>) -> Replica {
         log.set_tiered(log.is_tiered() || config.remote.enabled);
+        log.set_hold(config.import().map(|_| 0));
         let role = Role::Idle;
         Replica {
             leader_epoch: log.latest_epoch().unwrap_or(-1),
@@ -49,6 +52,7 @@ impl Replica {
             effects: Effects::default(),
             segment_flush: SegmentFlush::default(),
             log_start: LogStartCheckpoint::UNTRACKED,
+            import: ImportProgress::default(),
         }
     }
 
@@ -98,6 +102,7 @@ impl Replica {
 
     /// Applies a new topic configuration to the log.
     pub(crate) fn apply_config(&mut self, config: Arc<TopicRules>, host: &impl Host) {
+        self.apply_import_state(&config);
         if let Some(log) = &mut self.log
             && !Arc::ptr_eq(&self.config, &config)
         {

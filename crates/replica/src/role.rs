@@ -64,6 +64,7 @@ impl Replica {
             }
         };
         self.leader_epoch = leader_epoch;
+        self.forget_copied_producers();
         self.effects.wakes = true;
         self.advance(progress);
         self.apply_tiering(host);
@@ -88,6 +89,7 @@ impl Replica {
             Follower::new(leader, leader_epoch, settings, follower_ends(log), log.high_watermark());
         self.role = Role::Follows(Box::new(follower));
         self.leader_epoch = leader_epoch;
+        self.forget_copied_producers();
         self.role_changed();
     }
 

@@ -106,7 +106,7 @@ impl Replica {
         let ends = log.segments().skip(1).map(|(base, _)| base).chain([log.log_end()]);
         view.segments = log.segments().zip(ends).map(|((base, size), end)| (base..end, size)).collect();
         // An empty `cleanup.policy` keeps records for ever.
-        if self.config.cleanup.delete {
+        if self.config.cleanup.delete && log.hold().is_none() {
             (view.retention_ms, view.retention_bytes) =
                 (self.config.retention_ms, self.config.retention_bytes);
         }
@@ -132,6 +132,9 @@ impl Replica {
             return Ok(None);
         };
         let (Some(offsets), Some(log)) = (view.next_upload(remote), &mut self.log) else { return Ok(None) };
+        if log.hold().is_some_and(|hold| offsets.end > hold) {
+            return Ok(None);
+        }
         let leader_epochs = view.lineage.epochs_between(offsets.start, offsets.end);
         if leader_epochs.is_empty() {
             let reason = format!(
@@ -161,6 +164,7 @@ impl Replica {
         (segment.broker_id, segment.event_timestamp_ms) = (host.id(), host.wall_ms());
         (segment.max_timestamp_ms, segment.leader_epochs) = (files.max_timestamp, leader_epochs);
         segment.txn_index_empty = files.transaction_index.is_none();
+        self.import.uploading_end = offsets.end;
         Ok(Some((segment, files)))
     }
 

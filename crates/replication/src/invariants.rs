@@ -58,7 +58,7 @@ pub(crate) fn proposal_is_alone(in_flight: bool) {
     invariant!(5, !in_flight, "a second proposal while one is in flight");
 }
 
-/// 6: a leader's log only grows.
+/// 6: a leader's log only grows, unless an import replaces it.
 pub(crate) fn leader_appends(old: Offset, new: Offset) {
     invariant!(6, new >= old, "the leader's log end {old} -> {new}");
 }

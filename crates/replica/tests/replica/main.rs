@@ -2,6 +2,7 @@
 
 mod durability;
 mod effects;
+mod import;
 mod in_sync;
 mod log_start;
 mod replication;

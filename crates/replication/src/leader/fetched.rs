@@ -60,6 +60,34 @@ impl Leader {
         self.epoch_start = log.end;
     }
 
+    /// Records that an import has truncated or restarted the log. The high watermark may fall, and the followers' offsets are
+    /// unknown until they fetch again.
+    pub fn log_replaced(&mut self, log: LogEnds, brokers: &impl Brokers, now_ms: i64) -> Progress {
+        invariants::watermark_is_inside(log.start, log.high_watermark, log.end);
+        (self.log_start, self.log_end, self.high_watermark) = (log.start, log.end, log.high_watermark);
+        self.epoch_start = self.epoch_start.min(log.end);
+        self.watermark_limit = Offset::MAX;
+        for remote in &mut self.remotes {
+            *remote = Remote::new(remote.id, self.isr.contains(&remote.id), now_ms);
+        }
+        let mut progress = Progress::default();
+        self.advance_watermark(brokers, now_ms, &mut progress);
+        progress
+    }
+
+    /// Returns whether the whole log is committed, and every replica that could be elected has exactly this log.
+    pub fn has_replicated_to_isr(&self) -> bool {
+        let mut electable = self.remotes.iter().filter(|remote| self.in_maximal_isr(remote.id));
+        !self.is_under_min_isr()
+            && self.high_watermark == self.log_end
+            && electable.all(|remote| remote.log_end == Some(self.log_end))
+    }
+
+    /// Like [`Leader::has_replicated_to_isr`], for all replicas.
+    pub fn has_replicated_to_all(&self) -> bool {
+        self.has_replicated_to_isr() && self.remotes.iter().all(|remote| remote.log_end == Some(self.log_end))
+    }
+
     /// Records a new log start offset after DeleteRecords or retention. It must not exceed the high
     /// watermark.
     pub fn log_start_raised(&mut self, log_start: Offset, brokers: &impl Brokers) -> Progress {
