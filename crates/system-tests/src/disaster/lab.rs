@@ -12,6 +12,7 @@ use ottla_local_cluster::Process;
 use serde_json::Value;
 
 use crate::cluster::nodes::{Nodes, Shape, Voters};
+use crate::cluster::rig::wait_for;
 use crate::process::{self, Output};
 use crate::server::{NODE_ENVIRONMENT, System, binary};
 use crate::store::{self, BUCKET, Kind, Proxy, SECRET_KEY, Store};
@@ -92,7 +93,8 @@ impl Lab {
         let mut lab = Lab::new(name)?;
         let store = Store::start(Kind::Minio, &lab.dir.join("minio"))?;
         let proxy = Proxy::start(&store)?;
-        let [key, secret, token] = store.bucket().credentials_without_delete()?;
+        let [key, secret, token] =
+            wait_for("temporary credentials", || store.bucket().credentials_without_delete())?;
         lab.secrets = vec![SECRET_KEY.to_owned(), secret.clone(), token.clone()];
         lab.environment = vec![
             ("AWS_ENDPOINT_URL", format!("http://{}", proxy.address)),
