@@ -100,6 +100,10 @@ fn append(
         Ok(partition) => partition,
         Err(error) => return Written::Refused(error),
     };
+    // It rejects transactional records, so no transaction is open there.
+    if topic_names::is_mirror(topic) {
+        return Written::Appended(None);
+    }
     let producer = (marker.producer_id, marker.producer_epoch);
     if topic == topic_names::OFFSETS {
         let client = Client { id: "", host: "", api_version: 0 };

@@ -112,6 +112,8 @@ fn check(
         AuthorizationResult::Partly(Some(body), _) if call.api() != ApiKey::Produce => {
             rehearse(&call.with_frame(&call.with_body(body))?);
         }
+        // The records of a Produce request are not copied for this.
+        AuthorizationResult::Partly(Some(_), _) => rehearse(call),
         _ => {}
     }
     Ok(Checked { result, lookup, access: access.clone() })

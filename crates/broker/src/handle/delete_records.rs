@@ -126,6 +126,10 @@ fn delete(
     if topic == ottla_tiering::METADATA_TOPIC {
         return Err(ErrorCode::PolicyViolation.into());
     }
+    // A mirror needs its points for a failover.
+    if topic_names::is_mirror(topic) {
+        return Err(ErrorCode::PolicyViolation.into());
+    }
     let log_start = partition.delete_records(offset)?;
     Ok((partition, log_start))
 }

@@ -5,6 +5,7 @@
 
 mod conditional;
 mod failed_batches;
+mod import;
 mod partition_error;
 mod request_checks;
 mod schema_check;
@@ -72,6 +73,9 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ProduceRequestView<'_> = call.view()?;
     let count = request.topic_data.iter().map(|topic| 1 + topic.partition_data.len()).sum();
     call.check_response_size(count, size_of::<PartitionProduceResponse>() + size_of::<DelayedProduce>())?;
+    if import::is_import(call, &request) {
+        return import::handle(call, &request);
+    }
     if let Some((error, text)) = request_checks::request_error(call, &request) {
         return reject(call, &request, error, text);
     }
@@ -356,6 +360,11 @@ fn append(
             Ok(append) => Ok((partition, Attempted::Queued(append.only_if(condition)))),
             Err(reason) => Err(PartitionError::from_append(&partition, reason, records.len())),
         };
+    }
+    if topic_names::is_mirror(partition.topic()) {
+        let why = "only the brokers write the topic of a mirror; use `ottla mirror` to change it";
+        let reason = AppendRejection::Sequence(ErrorCode::PolicyViolation, why.to_owned());
+        return Err(PartitionError::from_append(&partition, reason, records.len()));
     }
     // A malformed header is rejected by the append, with the reason.
     let is_zstd =

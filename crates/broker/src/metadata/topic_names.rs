@@ -20,6 +20,12 @@ pub(crate) fn is_internal(name: &str) -> bool {
     [OFFSETS, TRANSACTIONS, SHARE].contains(&name)
 }
 
+/// Whether the topic holds the state of a mirror. It takes only conditional appends.
+#[inline]
+pub(crate) fn is_mirror(name: &str) -> bool {
+    name.starts_with(ottla_config::topic::mirror::TOPIC_PREFIX)
+}
+
 /// Whether the topic is written even while its disk rejects producers. Uploads need it, and they free the disk.
 pub(crate) fn is_needed_to_free_space(name: &str) -> bool {
     name == ottla_tiering::METADATA_TOPIC

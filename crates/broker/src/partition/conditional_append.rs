@@ -1,4 +1,4 @@
-//! Appends that succeed only if the log ends at a given offset. The schema registry orders its writers with them.
+//! Appends that succeed only if the log ends at a given offset. The schema registry and mirrors order their writers with them.
 //!
 //! The condition is in two fields of the batch header that the leader overwrites and the CRC does not cover. The base offset
 //! is [`MARKER`] followed by the expected log end offset, and the partition leader epoch is that of the log's last batch.
@@ -43,7 +43,6 @@ impl AppendCondition {
     }
 
     /// Puts the condition into a batch.
-    #[cfg(feature = "schema-registry")]
     pub(crate) fn write(self, batch: &mut [u8]) {
         batch[..8].copy_from_slice(&self.end_offset.to_be_bytes());
         batch[..MARKER.len()].copy_from_slice(&MARKER);

@@ -59,6 +59,15 @@ impl DelayedProduce {
         })
     }
 
+    /// Creates the wait of an import's command. `replicated` has its leader epoch and the offset to be committed.
+    pub(super) fn of_import(
+        partition: Arc<Partition>,
+        pending_flush: Option<PendingFlush>,
+        replicated: Option<(i32, i64)>,
+    ) -> DelayedProduce {
+        DelayedProduce { position: (0, 0), partition, pending_flush, replicated, unreplicated_since: None }
+    }
+
     pub(crate) async fn wait(self, deadline: Instant) -> Result<(), ErrorCode> {
         let partition = self.partition;
         if let Some(pending_flush) = self.pending_flush {

@@ -39,7 +39,7 @@ impl Partition {
         }
         let config = state.replica.config();
         let is_kept = config.retention_ms < 0 && config.retention_bytes < 0;
-        if is_kept || !config.cleanup.delete || config.cleanup.compact {
+        if is_kept || config.import().is_some() || !config.cleanup.delete || config.cleanup.compact {
             return Vec::new();
         }
         state.replica.log_mut().and_then(|log| log.completed().ok()).unwrap_or_default()

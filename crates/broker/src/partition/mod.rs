@@ -15,6 +15,7 @@ pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;
 mod flush;
 mod follow;
+mod import;
 mod log_start;
 mod maintenance;
 mod open;

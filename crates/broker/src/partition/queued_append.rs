@@ -49,12 +49,7 @@ impl Partition {
         acks: i16,
         guard: Option<VerificationGuard>,
     ) -> Result<QueuedAppend, AppendRejection> {
-        let full = || {
-            AppendRejection::Full(
-                "the write queue of the log directory is full: its disk is slow or stalled".into(),
-            )
-        };
-        let memory = self.io.load().reserve(records.len()).ok_or_else(full)?;
+        let memory = self.reserve_queued(records.len())?;
         Ok(QueuedAppend {
             partition: self.clone(),
             records: records.to_vec(),
@@ -63,6 +58,47 @@ impl Partition {
             condition: None,
             _memory: memory,
         })
+    }
+
+    pub(super) fn reserve_queued(&self, bytes: usize) -> Result<QueuedBytes, AppendRejection> {
+        let full = || {
+            AppendRejection::Full(
+                "the write queue of the log directory is full: its disk is slow or stalled".into(),
+            )
+        };
+        self.io.load().reserve(bytes).ok_or_else(full)
+    }
+
+    /// Runs `job` in the write queue of the log directory, as [`QueuedAppend::run`] describes.
+    pub(super) async fn in_turn<R: Send + 'static>(
+        &self,
+        deadline: Instant,
+        needs_leader: bool,
+        job: impl FnOnce() -> Result<R, AppendRejection> + Send + 'static,
+    ) -> Result<R, AppendRejection> {
+        let turn = Arc::new(Notify::new());
+        let place = Place { partition: self, ticket: self.write_queue.lock().push(turn.clone()) };
+        loop {
+            let is_stuck = self.io.load().activity.is_hanging() || self.state.is_stuck();
+            let (is_leader, is_overdue) = (!needs_leader || self.is_leader(), Instant::now() >= deadline);
+            let polled = self.write_queue.lock().poll(place.ticket, is_stuck, is_leader, is_overdue);
+            match polled {
+                Some(result) => break result.map_err(AppendRejection::Code)?,
+                None => _ = timeout(CHECK_INTERVAL, turn.notified()).await,
+            }
+        }
+        let mut done = self.io.load().writes.call(job);
+        loop {
+            tokio::select! {
+                biased;
+                // The receiver fails only when the node stops.
+                result = &mut done => return result.unwrap_or(Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower))),
+                // A deposed leader's records are truncated later, so the producer need not wait for this write.
+                () = sleep(CHECK_INTERVAL) => if needs_leader && self.is_deposed() {
+                    return Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower));
+                },
+            }
+        }
     }
 }
 
@@ -82,29 +118,7 @@ impl QueuedAppend {
     /// fails without having written anything if the leader changes or `deadline` passes.
     pub(crate) async fn run(self, deadline: Instant) -> Result<Appended, AppendRejection> {
         let partition = self.partition.clone();
-        let turn = Arc::new(Notify::new());
-        let place = Place { partition: &partition, ticket: partition.write_queue.lock().push(turn.clone()) };
-        loop {
-            let is_stuck = partition.io.load().activity.is_hanging() || partition.state.is_stuck();
-            let (is_leader, is_overdue) = (partition.is_leader(), Instant::now() >= deadline);
-            let polled = partition.write_queue.lock().poll(place.ticket, is_stuck, is_leader, is_overdue);
-            match polled {
-                Some(result) => break result.map_err(AppendRejection::Code)?,
-                None => _ = timeout(CHECK_INTERVAL, turn.notified()).await,
-            }
-        }
-        let mut done = partition.io.load().writes.call(move || self.append());
-        loop {
-            tokio::select! {
-                biased;
-                // The receiver fails only when the node stops.
-                result = &mut done => return result.unwrap_or(Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower))),
-                // A deposed leader's records are truncated later, so the producer need not wait for this write.
-                () = sleep(CHECK_INTERVAL) => if partition.is_deposed() {
-                    return Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower));
-                },
-            }
-        }
+        partition.in_turn(deadline, true, move || self.append()).await
     }
 
     fn append(self) -> Result<Appended, AppendRejection> {

@@ -1,6 +1,7 @@
 //! Tests with several replicas of one partition. Requests and responses are passed directly, without a
 //! network.
 
+mod import;
 mod relocation;
 mod stalls;
 

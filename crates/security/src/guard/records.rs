@@ -34,10 +34,12 @@ const TRANSACTIONAL: u8 = 0x10;
 const BY_ID_FROM: i16 = 13;
 
 pub(super) fn is_transactional(request: &ProduceRequestView<'_>) -> bool {
-    request.topic_data.iter().flat_map(|topic| topic.partition_data.iter()).any(|partition| {
-        let records = partition.records.unwrap_or_default();
-        records.get(ATTRIBUTES_AT).is_some_and(|attributes| attributes & TRANSACTIONAL != 0)
-    })
+    // With other `acks`, the request is rejected, or has an import's commands instead of batches.
+    matches!(request.acks, -1..=1)
+        && request.topic_data.iter().flat_map(|topic| topic.partition_data.iter()).any(|partition| {
+            let records = partition.records.unwrap_or_default();
+            records.get(ATTRIBUTES_AT).is_some_and(|attributes| attributes & TRANSACTIONAL != 0)
+        })
 }
 
 /// Authorizes a Produce request: requires WRITE on each topic and, for transactional batches, on the

@@ -110,6 +110,8 @@ fn produce_is_denied_per_topic() {
     assert_eq!(codes(&produce(1, &["u"], 0)), Some(vec![(u, 29)]));
     assert_eq!(codes(&produce(0, &["u", "t"], 0)), None, "who wants no answer is disconnected");
     assert_eq!(codes(&produce(1, &["t"], 0x10)), Some(vec![(t, 53)]), "a transaction needs an id of its own");
+    let import = produce(i16::from_be_bytes(*b"OI"), &["t"], 0x10);
+    assert_eq!(codes(&import), Some(vec![("t".to_owned(), 0)]), "an import's command is not a batch");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use ottla_protocol::messages::ProduceRequestView;
 use ottla_security::authorizer::{Access, Operation, Resource};
 
+use super::import;
 use crate::partition::AppendCondition;
 use crate::request::Call;
 
@@ -17,11 +18,13 @@ pub(super) fn condition(call: &Call<'_>, records: &[u8]) -> Option<AppendConditi
     AppendCondition::of(records).filter(|_| call.access().is_none_or(|access| is_broker(&access)))
 }
 
-/// Makes the check that [`condition`] will make, so that Open Policy Agent is queried first.
+/// Makes the checks that [`condition`] and [`import::handle`] will make, so that Open Policy Agent is queried first.
 pub(crate) fn check_conditions(call: &Call<'_>, access: &Access) {
     let Ok(request) = call.view::<ProduceRequestView<'_>>() else { return };
     let mut partitions = request.topic_data.iter().flat_map(|topic| topic.partition_data.iter());
-    if partitions.any(|data| AppendCondition::of(data.records.unwrap_or_default()).is_some()) {
+    if import::is_import(call, &request) {
+        import::may_import(access);
+    } else if partitions.any(|data| AppendCondition::of(data.records.unwrap_or_default()).is_some()) {
         is_broker(access);
     }
 }
