@@ -7,7 +7,7 @@ use ottla_import::command::{Command, Report, Request, Verdict};
 use ottla_import::{EPOCH_JUMP, ImportState, PartitionPoint, Phase};
 use ottla_log::ReadUpTo;
 use ottla_protocol::ErrorCode;
-use ottla_records::Batch;
+use ottla_records::Entry;
 use ottla_records::builder::{BatchBuilder, NewRecord};
 use ottla_records::control::end_transaction_batch;
 use ottla_replica::{
@@ -117,8 +117,8 @@ fn stored(member: &Member) -> Vec<Vec<u8>> {
     loop {
         let bytes =
             log.read(at, 1, true, ReadUpTo::LogEnd).expect("readable").slice.to_vec().expect("readable");
-        let Ok(batch) = Batch::parse(&bytes) else { return batches };
-        at = batch.next_offset();
+        let Ok(entry) = Entry::parse(&bytes) else { return batches };
+        at = entry.last_offset() + 1;
         batches.push(bytes);
     }
 }
@@ -395,4 +395,31 @@ fn flush_messages_applies_to_copied_batches() {
     (1..3).for_each(|follower| cluster.sync(follower));
     assert_eq!(cluster.leader().high_watermark(), 0);
     assert_eq!(cluster.append(&[]).expect("flushed").high_watermark, 2);
+}
+
+#[test]
+fn old_message_formats_may_precede_the_first_leader_epoch() {
+    let message = |offset: i64| {
+        // Magic 0, without compression, key or value.
+        let body = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
+        [
+            &offset.to_be_bytes()[..],
+            &14i32.to_be_bytes(),
+            &ottla_records::crc::crc32(&body).to_be_bytes(),
+            &body,
+        ]
+        .concat()
+    };
+    let mut cluster = Cluster::copying();
+    assert_eq!(cluster.append(&[message(7), message(8)]).expect("appended").last_epoch, None);
+    assert_eq!(cluster.sync_all(), (0, 9));
+    cluster.enter(Some(Phase::Copying), 1, COPYING + 1);
+    cluster.append(&[plain(9, 3)]).expect("appended");
+    assert_eq!(cluster.append(&[message(11)]), Err(ErrorCode::InvalidRecord));
+    assert_eq!(cluster.sync_all(), (0, 11));
+    cluster.enter(Some(Phase::Releasing), 2, RELEASING + 1);
+    assert_eq!(cluster.finish(7, 8, &[]), Verdict::Unsettled);
+    assert_eq!(cluster.sync_all(), (7, 8));
+    assert_eq!(cluster.finish(7, 8, &[]), Verdict::Done);
+    assert!(cluster.members.iter().all(|member| stored(member) == [message(7)]));
 }
