@@ -31,10 +31,28 @@ const RELEASES: [(&str, &[Kept]); 3] = [
 const LAST_WITH_EXHAUSTIVE_TYPES: &str = "14cc7824040ebd6192cffd5e020c0e1d021d11f4";
 /// The rustdoc flags that `cargo semver-checks` uses.
 const DESCRIBE: &str = "-Z unstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
+/// The dependencies of `cargo semver-checks` that read rustdoc JSON and run the lints. The others, such as Git and HTTP
+/// clients, do no work here. The versions are those for the JSON format of `rust-toolchain.toml`; another format is only slower.
+const QUERY_ENGINE: [&str; 14] = [
+    "aho-corasick",
+    "async-graphql-parser",
+    "async-graphql-value",
+    "memchr",
+    "pest",
+    "regex-automata",
+    "regex-syntax",
+    "ron",
+    "rustdoc-types@0.57",
+    "serde_json",
+    "trustfall",
+    "trustfall-rustdoc-adapter@57",
+    "trustfall_core",
+    "trustfall_rustdoc",
+];
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub fn run() -> Result<()> {
-    let tool = install::cargo_program("cargo-semver-checks", "0.51.0")?;
+    let tool = install::cargo_program("cargo-semver-checks", "0.51.0", &QUERY_ENGINE)?;
     let work = process::target().join("promise");
     let current = work.join("current");
     describe(&process::root(), &packages::libraries(&process::root())?, &current)?;

@@ -60,8 +60,9 @@ pub fn conda_program(program: &str, package: &str) -> Result<PathBuf> {
     Ok(dir.join("conda/bin").join(program))
 }
 
-/// Returns the path of a program from crates.io. Unless it is on the path, this builds it, without optimisation to save time.
-pub fn cargo_program(name: &str, version: &str) -> Result<PathBuf> {
+/// Returns the path of a program from crates.io. Unless it is on the path, this builds it. To save time, only the
+/// dependencies in `optimised` (`NAME` or `NAME@VERSION`) are optimised, whatever the program's own profiles say.
+pub fn cargo_program(name: &str, version: &str, optimised: &[&str]) -> Result<PathBuf> {
     if let Some(installed) = machine::on_path(name) {
         return Ok(installed);
     }
@@ -72,6 +73,9 @@ pub fn cargo_program(name: &str, version: &str) -> Result<PathBuf> {
         cargo
             .args(["install", "--quiet", "--locked", "--debug", name, "--version", version, "--root"])
             .arg(&dir);
+        for (package, level) in optimised.iter().map(|package| (*package, 3)).chain([("*", 0)]) {
+            cargo.arg("--config").arg(format!("profile.dev.package.\"{package}\".opt-level={level}"));
+        }
         process::stream(cargo.env("CARGO_PROFILE_DEV_DEBUG", "false").env_remove("CARGO_TARGET_DIR"))
     })?;
     Ok(dir.join("bin").join(name))
