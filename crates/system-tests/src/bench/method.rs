@@ -14,7 +14,7 @@ use crate::cluster::rig::load::{Work, percentile};
 use crate::cluster::rig::threads;
 use crate::server::cpu_seconds;
 
-/// The command line options of the parts `paired`, `growth`, `tiered` and `registry`.
+/// The command line options of the parts `paired`, `growth`, `tiered`, `registry` and `recovery`.
 #[derive(Default)]
 pub struct Options {
     pub seconds: Option<Duration>,

@@ -11,6 +11,7 @@ mod growth;
 mod load;
 mod method;
 mod paired;
+mod recovery;
 mod registry;
 mod report;
 mod scale;
@@ -40,12 +41,12 @@ usage: cargo xtask bench [--quick] [--only PART] [--against apache|ottla] [--pro
 
   --quick          smoke test with a tenth of the records and partitions; results are not representative
   --only PART      run one part: start, load, floor, partitions, cluster, compaction, security, share, groups (or its
-                   halves group-joins and group-kills) or tools; paired, growth, tiered, registry and scale run
-                   only with this option
+                   halves group-joins and group-kills) or tools; paired, growth, tiered, registry, recovery and
+                   scale run only with this option
   --program FILE   measure this ottla binary instead of building one
   --write          write the results to docs/results/tables.md
 
-with --only paired, growth, tiered or registry:
+with --only paired, growth, tiered, registry or recovery:
   --rows NAME,...  run these rows; an unknown name lists all
   --runs N         the runs of each side (5 for paired and registry, otherwise 3)
 
@@ -55,7 +56,7 @@ with --only paired:
   --baseline FILE  also compare with this ottla binary; with --against ottla, only with it
 ";
 
-const PARTS: [&str; 15] = [
+const PARTS: [&str; 16] = [
     "start",
     "load",
     "floor",
@@ -71,6 +72,7 @@ const PARTS: [&str; 15] = [
     "growth",
     "tiered",
     "registry",
+    "recovery",
 ];
 
 /// The workload size.
@@ -126,15 +128,17 @@ pub fn run(words: &[&str]) -> Result<()> {
         !(options.quick && options.write),
         "--write cannot be combined with --quick, whose results are not representative"
     );
-    let (is_paired, has_rows) =
-        (only == Some("paired"), matches!(only, Some("paired" | "growth" | "tiered" | "registry")));
+    let (is_paired, has_rows) = (
+        only == Some("paired"),
+        matches!(only, Some("paired" | "growth" | "tiered" | "registry" | "recovery")),
+    );
     ensure!(
         is_paired || (options.seconds.is_none() && options.warm.is_none() && options.baseline.is_none()),
         "--seconds, --warm and --baseline need --only paired"
     );
     ensure!(
         has_rows || (options.runs.is_none() && options.rows.is_empty()),
-        "--runs and --rows need --only paired, growth, tiered or registry"
+        "--runs and --rows need --only paired, growth, tiered, registry or recovery"
     );
     ensure!(
         systems.len() == 2 || only != Some("tiered"),
@@ -143,7 +147,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     if has_rows {
         ensure!(
             systems.contains(&System::Ottla),
-            "paired, growth and registry always measure Ottla; omit --against apache"
+            "paired, growth, registry and recovery always measure Ottla; omit --against apache"
         );
         server::build()?;
         let mut report = Report::default();
@@ -151,6 +155,7 @@ pub fn run(words: &[&str]) -> Result<()> {
             Some("tiered") => tiered::measure(&load_tools(scale)?, &options, &mut report.paired)?,
             Some("paired") => paired::measure(&load_tools(scale)?, &systems, &options, &mut report.paired)?,
             Some("registry") => registry::measure(&options, &mut report.paired)?,
+            Some("recovery") => recovery::measure(&options, &mut report.paired)?,
             _ => growth::measure(&options, &mut report.paired)?,
         }
         println!();

@@ -88,6 +88,12 @@ pub fn program_jars() -> Result<Jars> {
     fetch("compacted/pom.xml", &format!("programs-{version}"), &[format!("-Dkafka.version={version}")])
 }
 
+/// MirrorMaker 2 of [`VERSION`]. It runs together with the jars of [`install`].
+pub fn mirror_maker_jars() -> Result<Jars> {
+    let version = version();
+    fetch("mirror-maker/pom.xml", &format!("mirror-maker-{version}"), &[format!("-Dkafka.version={version}")])
+}
+
 /// Kafka Streams alone, of [`VERSION`].
 pub fn streams_jars() -> Result<Jars> {
     streams_jars_of(&version())

@@ -147,6 +147,8 @@ impl Node {
 /// A cluster of one to three nodes, which are killed on drop.
 pub struct Rig {
     pub nodes: Vec<Node>,
+    /// The cluster ID of nodes that are formatted from now on.
+    pub cluster_id: String,
     /// The soft and hard limit of open files of nodes that start from now on.
     pub open_files: Option<u32>,
     /// The cgroup of nodes that start from now on. It is declared after the nodes so that it outlives them.
@@ -190,7 +192,13 @@ impl Rig {
             }
             nodes.push(node);
         }
-        Ok(Rig { nodes, open_files: None, cgroup: None, program: program.clone() })
+        Ok(Rig {
+            nodes,
+            cluster_id: CLUSTER.to_owned(),
+            open_files: None,
+            cgroup: None,
+            program: program.clone(),
+        })
     }
 
     /// Starts a cluster whose nodes all have these settings.
@@ -214,7 +222,7 @@ impl Rig {
             )?;
             if is_new {
                 let mut format = self.program.command("kafka-storage")?;
-                process::checked(format.args(["format", "-t", CLUSTER, "-c"]).arg(&file), TIMEOUT)?;
+                process::checked(format.args(["format", "-t", &self.cluster_id, "-c"]).arg(&file), TIMEOUT)?;
             }
         }
         let mut script = self.open_files.map_or(String::new(), |limit| format!("ulimit -n {limit} && "));
