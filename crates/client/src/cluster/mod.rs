@@ -139,7 +139,19 @@ impl Cluster {
     /// all addresses refuse connections or do not resolve. Also fails for an invalid configuration or a
     /// controller listener.
     pub async fn connect(bootstrap: &str, properties: &Properties) -> Result<Cluster, ClusterError> {
-        Cluster::enter(bootstrap, properties, false).await
+        Cluster::enter(bootstrap, properties, None, false).await
+    }
+
+    /// Like [`Cluster::connect`], with TLS and SASL settings that are loaded already. Those in `properties` are not used.
+    ///
+    /// # Errors
+    /// As [`Cluster::connect`].
+    pub async fn connect_secured(
+        bootstrap: &str,
+        properties: &Properties,
+        security: Security,
+    ) -> Result<Cluster, ClusterError> {
+        Cluster::enter(bootstrap, properties, Some(security), false).await
     }
 
     /// Connects to a cluster through its controllers (`--bootstrap-controller`, KIP-919).
@@ -150,18 +162,19 @@ impl Cluster {
         bootstrap: &str,
         properties: &Properties,
     ) -> Result<Cluster, ClusterError> {
-        Cluster::enter(bootstrap, properties, true).await
+        Cluster::enter(bootstrap, properties, None, true).await
     }
 
     fn enter<'a>(
         list: &'a str,
         properties: &'a Properties,
+        security: Option<Security>,
         controllers: bool,
     ) -> Boxed<'a, Result<Cluster, ClusterError>> {
         Box::pin(async move {
             let key = if controllers { "bootstrap.controllers" } else { "bootstrap.servers" };
             let bootstrap = bootstrap::parse(list, key)?;
-            let settings = Settings::new(properties)?;
+            let settings = Settings::new(properties, security)?;
             let found = bootstrap::first(&bootstrap, &settings).await?;
             bootstrap::check_listener_type(&found, controllers)?;
             let backoff = Backoff {
@@ -261,7 +274,7 @@ impl Cluster {
 }
 
 impl Settings {
-    fn new(properties: &Properties) -> Result<Settings, PropertiesError> {
+    fn new(properties: &Properties, security: Option<Security>) -> Result<Settings, PropertiesError> {
         let options = Options {
             client_id: properties.optional("client.id").unwrap_or("ottla").to_owned(),
             connect_timeout: properties.millis("socket.connection.setup.timeout.ms")?,
@@ -272,7 +285,7 @@ impl Settings {
         };
         Ok(Settings {
             options,
-            security: properties.security()?,
+            security: security.map_or_else(|| properties.security(), Ok)?,
             call_timeout: properties.millis_of_int("default.api.timeout.ms")?,
             retry: Backoff {
                 first: properties.millis("retry.backoff.ms")?,
