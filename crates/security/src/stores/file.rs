@@ -80,7 +80,7 @@ pub(super) struct Keys {
     pub(super) password: &'static str,
 }
 
-const KEY: Keys =
+pub(super) const KEY: Keys =
     Keys { kind: "ssl.keystore.type", location: "ssl.keystore.location", password: "ssl.keystore.password" };
 const TRUST: Keys = Keys {
     kind: "ssl.truststore.type",
@@ -268,7 +268,12 @@ pub(super) fn bytes(key: &'static str, path: &str) -> Result<Vec<u8>, StoreError
     }
 }
 
-fn binary(keys: &Keys, path: &str, bytes: &[u8], password: Option<&str>) -> Result<Contents, StoreError> {
+pub(super) fn binary(
+    keys: &Keys,
+    path: &str,
+    bytes: &[u8],
+    password: Option<&str>,
+) -> Result<Contents, StoreError> {
     // Java reads either format whatever the type says, and its keytool writes PKCS12 by default.
     let read =
         if jks::is_java_store(bytes) { jks::read(bytes, password) } else { pkcs12::read(bytes, password) };

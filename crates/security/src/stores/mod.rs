@@ -4,6 +4,7 @@ mod default_trust;
 mod encryption;
 mod file;
 mod identity;
+mod inline;
 mod jks;
 mod loose;
 mod pem;
