@@ -14,6 +14,7 @@ mod lifecycle;
 mod log_manager;
 mod metadata;
 mod metadata_publisher;
+mod mirror;
 mod movers;
 mod network;
 mod node;

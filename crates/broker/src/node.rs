@@ -222,6 +222,7 @@ impl Node {
         }
         lifecycle.pause().end();
         lifecycle.enter(Phase::Leaving);
+        services.mirrors.stop();
         controller.leave_cluster();
         lifecycle.enter(Phase::Stopping);
         services.tier.iter().for_each(|tier| tier.stop(true));
@@ -248,6 +249,7 @@ impl Node {
         }
         services.lifecycle.pause().end();
         services.lifecycle.enter(Phase::Stopping);
+        services.mirrors.stop();
         services.tier.iter().for_each(|tier| tier.stop(false));
         // Abort writes that are waiting for disk space.
         services.volumes.stop();

@@ -23,6 +23,7 @@ use crate::log_manager::cleaner::LogCleaner;
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::topic_names;
+use crate::mirror::Mirrors;
 use crate::movers::LogDirMover;
 use crate::partition::ReplicaManager;
 use crate::partition::catching_up::CatchingUp;
@@ -55,6 +56,7 @@ pub(crate) struct Services {
     pub(crate) producer_ids: Arc<ProducerIdManager>,
     pub(crate) fetch_sessions: FetchSessionCache,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
+    pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) movers: Arc<LogDirMover>,
     pub(crate) cleaners: Arc<LogCleaner>,
     /// This node's copy of the schema registry.

@@ -41,6 +41,8 @@ usage: ottla COMMAND [ARGUMENTS]
   rebalance --plan | --execute                      balance replicas and leaders across the brokers
   node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
   tier status | verify                              show local and remote data; check the objects of tiered storage
+  mirror create | list | status | pause | resume    follow another cluster, with the same offsets
+  mirror failover | promote | failback | delete     switch between a mirror and its source
   produce, consume -t TOPIC                         produce from stdin, consume to stdout (kcat's options)
   config init | check | explain | migrate           create, validate, explain and migrate configuration files
   completion bash | zsh | fish, man [NAME]          print shell completions and manual pages

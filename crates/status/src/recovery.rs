@@ -28,7 +28,8 @@ pub struct MirrorStatus {
     pub name: String,
     /// The source's bootstrap servers.
     pub source: String,
-    /// `starting`, `mirroring`, `paused`, `stopping` (a release is in progress), `stopped` (released) or `failed`.
+    /// `starting`, `mirroring`, `paused`, `stopping` (a release is in progress), `stopped` (released) or `failed`. It is `unknown`
+    /// if its records cannot be read.
     pub state: String,
     /// The broker that runs it.
     pub broker: Option<i32>,
@@ -55,6 +56,8 @@ pub struct MirroredTopic {
     pub partitions: i32,
     /// As [`MirrorStatus::lag`].
     pub lag: Option<i64>,
+    /// The number of times that the source has deleted records before they were copied.
+    pub gaps: u64,
     /// Why it is no longer followed.
     pub problem: Option<String>,
 }

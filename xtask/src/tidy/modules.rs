@@ -27,6 +27,7 @@ const BROKER: &[Module] = &[
     ("movers", &["controller", "lifecycle", "log_manager", "partition"]),
     ("coordinator", &["config", "lifecycle", "metadata", "partition", "security", "storage"]),
     ("balancer", &["controller", "coordinator", "partition"]),
+    ("mirror", &["lifecycle", "partition"]),
     ("tier", &["config", "controller", "lifecycle", "partition", "start_error"]),
     (
         "registry",
@@ -127,6 +128,7 @@ const PARTS: &[&str] = &[
     "lifecycle",
     "log_manager",
     "metadata",
+    "mirror",
     "movers",
     "partition",
     "registry",

@@ -68,6 +68,7 @@ pub(super) fn services(
         producer_ids: Arc::default(),
         fetch_sessions: FetchSessionCache::for_consumers(file.requests.fetch_session_slots.max(0) as usize),
         fetchers: Arc::default(),
+        mirrors: Arc::default(),
         movers: Arc::default(),
         cleaners: Arc::default(),
         schemas: Arc::new(SchemaStore::new(&replicas)),
@@ -194,6 +195,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "ISR task", alter_partition::run(replicas.clone(), controller.clone()));
     let balancer = crate::balancer::run(replicas.clone(), controller.clone(), inter_broker.clone());
     supervise::spawn(lifecycle, "balancer", balancer);
+    supervise::spawn(lifecycle, "mirror manager", services.mirrors.clone().run(replicas.clone()));
     supervise::spawn(lifecycle, "ISR watch", alter_partition::watch(replicas.clone()));
     supervise::spawn(lifecycle, "replica fetcher manager", services.fetchers.clone().run(replicas.clone()));
 }

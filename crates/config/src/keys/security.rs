@@ -13,6 +13,8 @@ keys! {
         "Maximum lifetime in ms of a delegation token, including renewals.";
     Password "delegation.token.secret.key" = null, Any, Medium, ReadOnly, Served,
         "Secret that signs delegation tokens; it must be the same on every node. If not set, tokens are disabled.";
+    List internal "ottla.mirror.allowed.locations" = "", ANY_LIST, Low, ReadOnly, Served,
+        "Not in Kafka. Files and URLs that a mirror's source properties may make this broker open, such as a keytab or a token endpoint. Every principal with ALTER on the cluster can use them.";
     List internal "ottla.ssl.crl.location" = "", ANY_LIST, Medium, ReadOnly, Served,
         "Files with certificate revocation lists (CRLs) in PEM or DER, which are reloaded when they change. If empty, revocation is not checked.";
     Class "principal.builder.class" =

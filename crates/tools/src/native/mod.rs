@@ -10,6 +10,7 @@ mod doctor;
 mod group;
 mod handbook;
 
+mod mirror;
 mod node;
 mod notices;
 mod outcomes;
@@ -44,6 +45,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "group" => |args| run("group", args, group::run),
         "health" => |args| run("health", args, status::health),
         "man" => |args| run("man", args, handbook::man),
+        "mirror" => |args| run("mirror", args, mirror::run),
         "node" => |args| run("node", args, node::run),
         "produce" => |args| run("produce", args, cat::produce),
         "rebalance" => |args| run("rebalance", args, rebalance::run),

@@ -25,7 +25,7 @@ use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 16] = [
+pub(crate) const OWN: [&str; 17] = [
     "completion",
     "config",
     "consume",
@@ -35,6 +35,7 @@ pub(crate) const OWN: [&str; 16] = [
     "group",
     "health",
     "man",
+    "mirror",
     "node",
     "produce",
     "rebalance",

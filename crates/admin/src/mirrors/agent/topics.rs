@@ -1,0 +1,162 @@
+//! Decides which topics a mirror follows, and what its next recorded point is.
+
+use std::collections::BTreeMap;
+
+use ottla_import::{ImportState, Phase, Point, STATE_KEY};
+
+use crate::capture::SourceTopic;
+use crate::mirrors::plan::Topics;
+use crate::mirrors::records::{RecordedPoint, TopicStatus};
+
+/// The remedy for a copy that cannot be continued.
+pub(super) const COPY_AGAIN: &str = "its copy is kept; delete the topic at the destination to copy it again";
+
+/// Returns why the topic `name` cannot be followed.
+pub(super) fn problem(
+    name: &str,
+    source: Option<&SourceTopic>,
+    local: &Topics,
+    owner: &str,
+) -> Option<String> {
+    let Some(source) = source else {
+        return Some(
+            "the source no longer has it, or the mirror does not select it; its copy is kept until you delete the topic at the \
+             destination"
+                .to_owned(),
+        );
+    };
+    let original = source.configs.get(STATE_KEY).and_then(|text| text.parse::<ImportState>().ok());
+    let is_own = |state: &ImportState| local.values().any(|topic| topic.id == state.source_topic_id);
+    if original.is_some_and(|state| is_own(&state)) {
+        return Some(
+            "the source's topic is itself a copy of a topic of this cluster; exclude it from the mirror"
+                .to_owned(),
+        );
+    }
+    Some(match &local.get(name)?.state {
+        None => "the destination has an ordinary topic of this name, which is left alone; delete that, or exclude it from the \
+                 mirror"
+            .to_owned(),
+        Some(state) if state.owner != owner || state.phase != Phase::Copying => {
+            format!("the destination's topic is {} for {}, and is left alone", state.phase, state.owner)
+        }
+        Some(state) if state.source_topic_id != source.id => {
+            format!("the source's topic was deleted and created again; {COPY_AGAIN}")
+        }
+        Some(_) => return None,
+    })
+}
+
+/// Adds the last cuts and offsets of the copies that `point` lacks. Returns `None` if it goes back behind `last`, up to which
+/// the replicas may have compacted.
+pub(super) fn next_point(
+    mut point: Point,
+    last: Option<&RecordedPoint>,
+    topics: &BTreeMap<String, TopicStatus>,
+) -> Option<RecordedPoint> {
+    let id = |name: &str| topics.get(name).and_then(|topic| topic.id.as_ref());
+    if let Some(last) = last {
+        let is_same = |name: &str| id(name).is_some_and(|id| last.copies.get(name) == Some(id));
+        for (name, old) in last.point.topics.iter().filter(|(name, _)| is_same(name)) {
+            let Some(new) = point.topics.get(name) else { continue };
+            let mut pairs = old.partitions.iter().zip(&new.partitions);
+            if new.partitions.len() < old.partitions.len()
+                || pairs.any(|(old, new)| new.end_offset < old.end_offset)
+            {
+                return None;
+            }
+        }
+        let carried = last
+            .point
+            .renamed(|name| (is_same(name) && !point.topics.contains_key(name)).then(|| name.to_owned()));
+        point.topics.extend(carried.topics);
+        for (group, offsets) in carried.groups {
+            point.groups.entry(group).or_default().extend(offsets);
+        }
+        point.next_producer_id = point.next_producer_id.max(last.point.next_producer_id);
+    }
+    let copies = point.topics.keys().filter_map(|name| Some((name.clone(), id(name)?.clone()))).collect();
+    Some(RecordedPoint { point, copies })
+}
+
+/// Returns whether the points differ only in their time.
+pub(super) fn is_unchanged(a: &RecordedPoint, b: &RecordedPoint) -> bool {
+    (&a.point.topics, &a.point.groups, a.point.next_producer_id, &a.copies)
+        == (&b.point.topics, &b.point.groups, b.point.next_producer_id, &b.copies)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_import::{GroupOffset, PartitionPoint, TopicPoint};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::import::DestinationTopic;
+
+    #[test]
+    fn only_a_new_name_or_the_mirrors_own_copy_is_followed() {
+        let (own, original) = (Uuid::from_u128(1), Uuid::from_u128(2));
+        let source = SourceTopic { id: original, partitions: 1, ..SourceTopic::default() };
+        let local = |state| -> Topics {
+            [(
+                "t".to_owned(),
+                DestinationTopic {
+                    id: own,
+                    partitions: 1,
+                    replication_factor: 1,
+                    state,
+                    configs: BTreeMap::new(),
+                },
+            )]
+            .into()
+        };
+        let state = |phase, owner: &str, id| Some(ImportState::new(phase, owner, id));
+        let copy = local(state(Phase::Copying, "mirror.dr", original));
+        assert_eq!(problem("t", Some(&source), &copy, "mirror.dr"), None);
+        assert_eq!(problem("new", Some(&source), &copy, "mirror.dr"), None);
+        assert!(problem("t", None, &copy, "mirror.dr").is_some());
+        for other in [
+            None,
+            state(Phase::Copying, "mirror.other", original),
+            state(Phase::Truncating, "mirror.dr", original),
+            state(Phase::Copying, "mirror.dr", Uuid::from_u128(3)),
+        ] {
+            assert!(problem("t", Some(&source), &local(other), "mirror.dr").is_some());
+        }
+        let mut looped = source;
+        looped
+            .configs
+            .insert(STATE_KEY.to_owned(), ImportState::new(Phase::Copying, "restore.x", own).to_string());
+        assert!(problem("renamed", Some(&looped), &local(None), "mirror.dr").is_some());
+    }
+
+    fn point(ends: &[(&str, i64)]) -> Point {
+        let mut point = Point::default();
+        for (name, end) in ends {
+            point.topics.insert(
+                (*name).to_owned(),
+                TopicPoint::new(String::new(), vec![PartitionPoint::new(0, *end)]),
+            );
+            let offsets = [(0, GroupOffset::new(*end, -1, String::new()))].into();
+            point.groups.entry("g".to_owned()).or_default().insert((*name).to_owned(), offsets);
+        }
+        point
+    }
+
+    #[test]
+    fn a_stopped_topic_keeps_its_cut_until_its_copy_is_deleted() {
+        let topics = |b: &str| -> BTreeMap<_, _> {
+            let topic = |(name, id): (&str, &str)| {
+                (name.to_owned(), TopicStatus { id: Some(id.to_owned()), ..TopicStatus::default() })
+            };
+            [("a", "1"), ("b", b)].map(topic).into()
+        };
+        let last = next_point(point(&[("a", 5), ("b", 7)]), None, &topics("2")).unwrap();
+        let next = |ends: &[(&str, i64)], b| next_point(point(ends), Some(&last), &topics(b));
+        assert_eq!(next(&[("a", 6)], "2").unwrap().point, point(&[("a", 6), ("b", 7)]));
+        assert!(is_unchanged(&next(&[("a", 5)], "2").unwrap(), &last));
+        assert_eq!(next(&[("a", 6)], "3").unwrap().point, point(&[("a", 6)]));
+        assert_eq!(next(&[("a", 6), ("b", 1)], "2"), None);
+        assert!(next(&[("a", 6), ("b", 1)], "3").is_some());
+    }
+}

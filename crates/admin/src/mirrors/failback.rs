@@ -1,0 +1,438 @@
+//! Turns a mirror's old source into a mirror of the cluster that has taken over, and copies only the difference.
+//!
+//! Its progress is the import states of the old source's topics, so it continues when it is run again.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ottla_base::clock::now_ms;
+use ottla_base::uuid_text;
+use ottla_client::{Cluster, TopicPartition};
+use ottla_import::command::{Command, Report, Request, Verdict};
+use ottla_import::{ImportState, PartitionId, Phase, TopicChange};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::definition::owner;
+use super::logs::{Log, epoch_ends, to_each};
+use super::plan::Topics;
+use super::records::{Release, State};
+use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, groups, tail};
+use crate::import::Destination;
+use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, all_ok};
+
+/// How long a step waits for the replicas.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Kafka's default of `delete.retention.ms`.
+const DELETE_RETENTION_MS: i64 = 86_400_000;
+
+/// What a failback would do now.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct FailbackPlan {
+    /// The topics that the failover or promotion has released.
+    pub topics: Vec<FailbackTopic>,
+    /// The groups whose offsets are lowered.
+    pub groups: Vec<String>,
+    /// Those of them that have members at the old source, which prevents that.
+    pub active_groups: Vec<String>,
+    /// The files with the tails, after the failback.
+    pub saved: Vec<PathBuf>,
+    #[serde(skip)]
+    cuts: Offsets,
+    #[serde(skip)]
+    lowered: Vec<(String, GroupType, Offsets)>,
+}
+
+/// One topic of a [`FailbackPlan`].
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct FailbackTopic {
+    /// Its name.
+    pub name: String,
+    /// The records that only the old source has.
+    pub tails: Vec<Tail>,
+    /// Whether the old source's topic is deleted, and copied again from the start.
+    pub is_copied_again: bool,
+    /// Why it is copied again, or left alone.
+    pub note: Option<String>,
+}
+
+/// The records of a partition that were never mirrored, or were removed by the failover.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Tail {
+    /// The partition's index.
+    pub partition: i32,
+    /// The first offset that the old source still has.
+    pub from: i64,
+    /// Its log end offset.
+    pub to: i64,
+}
+
+/// A failback whose clusters have been checked.
+pub struct Failback {
+    name: String,
+    owner: String,
+    old: Admin,
+    destination: Destination,
+    primary: Cluster,
+    primary_topics: Topics,
+    release: Release,
+    reverse: NewMirror,
+    /// The old source's mirror of the same name, and whether it is the reverse mirror.
+    existing: Option<(Mirror, bool)>,
+}
+
+/// Returns why a log cannot be cut at `cut` and continued.
+fn obstacle(cut: i64, replicas: &[Report]) -> Option<&'static str> {
+    if replicas.iter().any(|it| it.min_truncation > cut) {
+        Some("was compacted or uploaded beyond the cut")
+    } else if replicas.iter().any(|it| it.log_start > cut) {
+        Some("has lost a part of its tail to retention")
+    } else {
+        None
+    }
+}
+
+impl Admin {
+    /// Prepares the failback of this cluster, which was the source of the mirror `name` on `primary`. `reverse` says how this
+    /// cluster's brokers reach `primary`; the topics are those of the first mirror.
+    pub async fn failback(&self, name: &str, primary: &Cluster, mut reverse: NewMirror) -> Result<Failback> {
+        let destination = Destination::connect(&self.cluster).await?;
+        let forward = Admin::new(primary).mirror(name).await?;
+        let status = forward.status().await?;
+        let Some(release) = forward.release(&status).await?.filter(|_| status.state == State::Stopped) else {
+            return Err(Error::failed(format!(
+                "the mirror {name} of {} has not released its topics\n    next: fail over or promote first, and give that \
+                 cluster as --source",
+                reverse.source
+            )));
+        };
+        let pinned = status.source_cluster.or(forward.definition.target()?.source_cluster.clone());
+        if let Some(pinned) = pinned.filter(|id| *id != self.cluster.cluster_id()) {
+            return Err(Error::failed(format!(
+                "the mirror {name} has copied the cluster {pinned}, and this is {}",
+                self.cluster.cluster_id()
+            )));
+        }
+        let mut existing = None;
+        if let Some(mirror) = self.find_mirror(name).await? {
+            let status = mirror.status().await?;
+            let is_reverse = mirror.definition.target()?.current_at_ms == Some(release.time_ms);
+            if status.release_offset.is_some() && (is_reverse || status.state != State::Stopped) {
+                return Err(Error::failed(format!(
+                    "this cluster has taken over again since that release\n    next: to mirror it to {}, swap the two addresses",
+                    reverse.source
+                )));
+            } else if status.release_offset.is_none() && !is_reverse {
+                return Err(Error::failed(format!(
+                    "this cluster has another mirror {name}\n    next: delete it first"
+                )));
+            }
+            existing = Some((mirror, is_reverse));
+        }
+        (reverse.topics, reverse.exclude) = (forward.definition.topics, forward.definition.exclude);
+        reverse.source_cluster_id = Some(primary.cluster_id());
+        match self.create_mirror_topic(name, &reverse, None, true).await {
+            Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {}
+            result => result?,
+        }
+        Ok(Failback {
+            name: name.to_owned(),
+            owner: owner(name),
+            old: self.clone(),
+            destination,
+            primary_topics: Destination::connect(primary).await?.topics().await?,
+            primary: primary.clone(),
+            release,
+            reverse,
+            existing,
+        })
+    }
+}
+
+impl Failback {
+    /// Returns the old source's topics that have not been cut yet, and the reason for each one that is left alone.
+    async fn topics(&self) -> Result<(Topics, BTreeMap<String, String>)> {
+        let (mut uncut, mut notes, mut old) =
+            (Topics::new(), BTreeMap::new(), self.destination.topics().await?);
+        for (name, cut) in &self.release.at.point.topics {
+            let primary = self
+                .primary_topics
+                .get(name)
+                .filter(|it| self.release.at.copies.get(name) == Some(&uuid_text::encode(&it.id)));
+            let note = match (old.remove(name), primary) {
+                (None, _) => "does not exist here, and is copied from the start".to_owned(),
+                (Some(_), None) => "was deleted at the new primary, and is left alone".to_owned(),
+                (Some(topic), Some(primary)) => match &topic.state {
+                    Some(state) if *state == ImportState::new(Phase::Copying, &self.owner, primary.id) => {
+                        continue;
+                    }
+                    _ if uuid_text::encode(&topic.id) != cut.id => {
+                        "is not the topic that was mirrored, and is left alone".to_owned()
+                    }
+                    Some(state) if state.owner != self.owner || state.phase > Phase::Truncating => {
+                        format!("is {} for {}, and is left alone", state.phase, state.owner)
+                    }
+                    _ => {
+                        uncut.insert(name.clone(), topic);
+                        continue;
+                    }
+                },
+            };
+            notes.insert(name.clone(), note);
+        }
+        Ok((uncut, notes))
+    }
+
+    /// Compares the two clusters. It changes nothing.
+    pub async fn plan(&self) -> Result<FailbackPlan> {
+        let (topics, notes) = self.topics().await?;
+        let leaders = self.destination.ask_leaders(to_each(&topics, &self.owner, &Command::Inspect)).await?;
+        let replicas =
+            self.destination.ask_replicas(to_each(&topics, &self.owner, &Command::Inspect)).await?;
+        let mut plan =
+            FailbackPlan { cuts: self.common_prefixes(&leaders).await?, ..FailbackPlan::default() };
+        for (name, topic) in &topics {
+            let mut planned =
+                FailbackTopic { name: name.clone(), note: self.staleness(name), ..FailbackTopic::default() };
+            for partition in 0..topic.partitions {
+                let id = PartitionId::new(name.as_str(), partition);
+                let (Some(leader), Some(replicas)) = (leaders.get(&id), replicas.get(&id)) else {
+                    return Err(Error::failed(format!("{id} has not reported its log")));
+                };
+                let cut = plan.cuts[&TopicPartition::new(name.as_str(), partition)];
+                planned.note = planned.note.or(obstacle(cut, replicas).map(|why| format!("{id} {why}")));
+                let tail = Tail { partition, from: cut.max(leader.log_start), to: leader.end_offset };
+                planned.tails.extend((tail.from < tail.to).then_some(tail));
+            }
+            planned.is_copied_again = planned.note.is_some();
+            planned.note = planned
+                .note
+                .map(|why| format!("is deleted here and copied again from the start, because {why}"));
+            plan.topics.push(planned);
+        }
+        plan.topics.extend(notes.into_iter().map(|(name, note)| FailbackTopic {
+            name,
+            note: Some(note),
+            ..Default::default()
+        }));
+        self.plan_groups(&mut plan).await?;
+        Ok(plan)
+    }
+
+    /// Returns a reason if the new primary may have removed tombstones that the old source has never seen.
+    fn staleness(&self, name: &str) -> Option<String> {
+        let configs = &self.primary_topics.get(name)?.configs;
+        let kept_ms = configs
+            .get("delete.retention.ms")
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(DELETE_RETENTION_MS);
+        (configs.get("cleanup.policy")?.contains("compact") && now_ms() - self.release.time_ms > kept_ms)
+            .then(|| "the release is older than its delete.retention.ms".to_owned())
+    }
+
+    /// Finds the offset up to which each pair of logs is equal, as a follower does (KIP-279).
+    async fn common_prefixes(&self, logs: &BTreeMap<PartitionId, Report>) -> Result<Offsets> {
+        let (mut cuts, mut epochs) = (Offsets::new(), BTreeMap::new());
+        for (PartitionId { topic, index }, report) in logs {
+            let at = TopicPartition::new(topic.clone(), *index);
+            let released = self.release.at.point.partition(topic, *index).map_or(0, |it| it.end_offset);
+            let copied =
+                self.release.last_epochs.get(&**topic).and_then(|epochs| *epochs.get(*index as usize)?);
+            cuts.insert(at.clone(), released.min(report.end_offset));
+            epochs.extend(copied.zip(report.last_epoch).map(|(copied, own)| (at, copied.min(own))));
+        }
+        while !epochs.is_empty() {
+            let own = epoch_ends(&self.old.cluster, &epochs).await?;
+            let theirs =
+                epoch_ends(&self.primary, &own.iter().map(|(at, (epoch, _))| (at.clone(), *epoch)).collect())
+                    .await?;
+            for (at, asked) in std::mem::take(&mut epochs) {
+                // Logs that cannot be compared have nothing in common.
+                let (own_epoch, own_end) = own.get(&at).copied().unwrap_or((asked, 0));
+                let (their_epoch, their_end) = theirs.get(&at).copied().unwrap_or((own_epoch, own_end));
+                cuts.entry(at.clone()).and_modify(|cut| *cut = own_end.min(their_end).min(*cut));
+                if their_epoch < own_epoch.min(asked) {
+                    epochs.insert(at, their_epoch);
+                }
+            }
+        }
+        Ok(cuts)
+    }
+
+    /// Lowers the offsets beyond a cut. An idle group also goes back to the release's offsets, as its later output is removed.
+    async fn plan_groups(&self, plan: &mut FailbackPlan) -> Result<()> {
+        if plan.cuts.is_empty() {
+            return Ok(());
+        }
+        for group in groups::all(&self.old, &self.old.topic_index().await?).await? {
+            let released = self.release.at.point.groups.get(&group.id).filter(|_| !group.has_members);
+            let lower = |(at, offset): (TopicPartition, i64)| {
+                let released = released.and_then(|topics| topics.get(&*at.topic)?.get(&at.partition));
+                let limit = released.map_or(i64::MAX, |it| it.offset).min(*plan.cuts.get(&at)?);
+                (offset > limit).then_some((at, limit))
+            };
+            let offsets: Offsets = group.offsets.into_iter().filter_map(lower).collect();
+            if !offsets.is_empty() {
+                plan.groups.push(group.id.clone());
+                plan.active_groups.extend(group.has_members.then(|| group.id.clone()));
+                plan.lowered.push((group.id, group.kind, offsets));
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves the tails below `dir`, removes them, and returns what it has done once the reverse mirror runs.
+    pub async fn run(&self, dir: &Path, limit: Duration, progress: Progress<'_>) -> Result<FailbackPlan> {
+        check_groups(&self.plan().await?)?;
+        std::fs::create_dir_all(dir)
+            .map_err(|why| Error::failed(format!("failed to create {}: {why}", dir.display())))?;
+        if let Some((mirror, false)) = &self.existing {
+            self.old.delete_topic_by_id(mirror.log.topic_id).await?;
+        }
+        let topics = self.topics().await?.0;
+        let state =
+            |name: &str, phase| Some(ImportState::new(phase, &self.owner, self.primary_topics[name].id));
+        for (name, topic) in &topics {
+            let change = TopicChange::new(topic.id, topic.state.clone(), state(name, Phase::Truncating));
+            self.destination.change_topic(name, &change).await?;
+        }
+        // Only a leader that rejects producers accepts this command, which removes nothing.
+        let probe = to_each(&topics, &self.owner, &Command::Truncate { end_offset: i64::MAX - 1 });
+        self.settle(probe, "become read-only", |it| {
+            it.verdict != Verdict::WrongState && it.high_watermark >= it.end_offset
+        })
+        .await?;
+
+        let mut plan = self.plan().await?;
+        check_groups(&plan)?;
+        let mut truncations = Vec::new();
+        for topic in plan.topics.iter().filter(|topic| topics.contains_key(&topic.name)) {
+            let (name, id) = (topic.name.as_str(), topics[&topic.name].id);
+            for tail in &topic.tails {
+                let log = Log {
+                    cluster: self.old.cluster.clone(),
+                    at: TopicPartition::new(name, tail.partition),
+                    topic_id: id,
+                };
+                plan.saved.extend(tail::save(&log, tail.from..tail.to, dir).await?);
+            }
+            for index in (0..topics[name].partitions).filter(|_| !topic.is_copied_again) {
+                let cut = plan.cuts.get(&TopicPartition::new(name, index));
+                let end_offset =
+                    *cut.ok_or_else(|| Error::failed(format!("{name} has changed during the failback")))?;
+                truncations.push((
+                    PartitionId::new(name, index),
+                    Request::new(id, &self.owner, Command::Truncate { end_offset }),
+                ));
+            }
+        }
+        if !plan.saved.is_empty() {
+            progress(&format!("saved the tails in {} files below {}", plan.saved.len(), dir.display()));
+        }
+        self.settle(truncations, "removed its tail on every replica", |it| it.verdict == Verdict::Done)
+            .await?;
+        let index = self.old.topic_index().await?;
+        for (group, kind, offsets) in &plan.lowered {
+            let results = self.old.alter_group_offsets(*kind, group, offsets, &index).await.and_then(all_ok);
+            results.map_err(|why| {
+                Error::failed(format!("failed to lower the offsets of the group {group}: {why}"))
+            })?;
+        }
+        for topic in plan.topics.iter().filter(|topic| topics.contains_key(&topic.name)) {
+            let (name, id) = (topic.name.as_str(), topics[&topic.name].id);
+            if topic.is_copied_again {
+                self.old.delete_topic_by_id(id).await?;
+            } else {
+                let change =
+                    TopicChange::new(id, state(name, Phase::Truncating), state(name, Phase::Copying));
+                self.destination.change_topic(name, &change).await?;
+            }
+        }
+        self.start_mirror(limit).await.map(|()| plan)
+    }
+
+    /// Repeats each request until its report is as wanted.
+    async fn settle(
+        &self,
+        mut requests: Vec<(PartitionId, Request)>,
+        what: &str,
+        is_done: fn(&Report) -> bool,
+    ) -> Result<()> {
+        let until = Instant::now() + STEP_TIMEOUT;
+        loop {
+            let reports = self.destination.ask_leaders(requests.clone()).await?;
+            requests.retain(|(id, _)| !reports.get(id).is_some_and(is_done));
+            let Some((id, _)) = requests.first() else { return Ok(()) };
+            if Instant::now() > until
+                || reports.get(id).is_some_and(|it| {
+                    it.verdict == Verdict::Unreachable && it.high_watermark >= it.end_offset
+                })
+            {
+                return Err(Error::failed(format!(
+                    "{id} has not {what}\n    next: start all of its replicas, and run the command again"
+                )));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn start_mirror(&self, limit: Duration) -> Result<()> {
+        match &self.existing {
+            Some((_, true)) => {
+                self.old
+                    .resume_mirror(&self.name, self.reverse.throttle, Some(&self.reverse.properties))
+                    .await?
+            }
+            _ => {
+                self.old
+                    .create_mirror_topic(&self.name, &self.reverse, Some(self.release.time_ms), false)
+                    .await?
+            }
+        }
+        let until = Instant::now() + limit;
+        let mirror = loop {
+            match self.old.mirror(&self.name).await {
+                Ok(mirror) if mirror.definition.target()?.current_at_ms == Some(self.release.time_ms) => {
+                    break mirror;
+                }
+                result if Instant::now() > until => break result?,
+                _ => sleep(POLL_INTERVAL).await,
+            }
+        };
+        mirror
+            .wait(limit, "begun to copy", |status| Ok((status.state == State::Mirroring).then_some(())))
+            .await
+    }
+}
+
+fn check_groups(plan: &FailbackPlan) -> Result<()> {
+    if plan.active_groups.is_empty() {
+        return Ok(());
+    }
+    Err(Error::failed(format!(
+        "these groups have consumed a part of the tail and still have members at the old source: {}\n    next: stop their \
+         consumers, and run the command again",
+        plan.active_groups.join(", ")
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_replica_that_cannot_be_cut_decides() {
+        let report = |log_start, min_truncation| {
+            let mut report = Report::default();
+            (report.log_start, report.min_truncation) = (log_start, min_truncation);
+            report
+        };
+        assert_eq!(obstacle(7, &[report(0, 0), report(7, 7)]), None);
+        assert!(obstacle(7, &[report(0, 0), report(0, 8)]).is_some());
+        assert!(obstacle(7, &[report(8, 0), report(0, 0)]).is_some());
+    }
+}

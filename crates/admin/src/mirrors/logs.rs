@@ -1,0 +1,176 @@
+//! Reads from partitions: raw batches, the ends of leader epochs, and a mirror's own records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
+use ottla_import::PartitionId;
+use ottla_import::command::{Command, Request};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
+use ottla_protocol::wire::Records;
+use ottla_records::Entry;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::records::{self, Record, Status};
+use crate::error::{check, only};
+use crate::import::DestinationTopic;
+use crate::{Error, Offsets, Result, by_topic};
+
+/// How long a request is repeated while leaders change, or a remote segment is loaded.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Returns whether a request may succeed if it is sent again.
+pub(super) fn is_transient(error: &Error) -> bool {
+    error.rejection().map_or(error.cluster_error().is_some(), |(code, _)| exception::retriable(code))
+}
+
+async fn retried<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+    let until = Instant::now() + RETRY_TIMEOUT;
+    loop {
+        match attempt().await {
+            Err(error) if is_transient(&error) && Instant::now() < until => sleep(RETRY_DELAY).await,
+            result => return result,
+        }
+    }
+}
+
+/// Returns the same command for every partition of the topics.
+pub(super) fn to_each<'a>(
+    topics: impl IntoIterator<Item = (&'a String, &'a DestinationTopic)>,
+    owner: &str,
+    command: &Command,
+) -> Vec<(PartitionId, Request)> {
+    let mut requests = Vec::new();
+    for (name, topic) in topics {
+        let request = Request::new(topic.id, owner, command.clone());
+        requests.extend(
+            (0..topic.partitions).map(|index| (PartitionId::new(name.as_str(), index), request.clone())),
+        );
+    }
+    requests
+}
+
+/// Returns the high watermarks, or the last stable offsets. Fails unless every partition has one.
+pub(super) async fn ends(
+    cluster: &Cluster,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+    isolation: Isolation,
+) -> Result<Offsets> {
+    let wanted: Vec<_> = partitions.into_iter().map(|at| (at, OffsetSpec::Latest)).collect();
+    let mut ends = Offsets::new();
+    for (at, found) in cluster.list_offsets(&wanted, isolation).await? {
+        let failed = |code: ErrorCode| {
+            Error::rejected(code, Some(format!("ListOffsets for {at} failed with {}", code.name())))
+        };
+        ends.insert(at.clone(), found.map_err(failed)?.offset);
+    }
+    Ok(ends)
+}
+
+/// Returns the highest leader epoch up to the given one that each log has, and its end. Omits the logs that cannot tell.
+pub(super) async fn epoch_ends(
+    cluster: &Cluster,
+    epochs: &BTreeMap<TopicPartition, i32>,
+) -> Result<BTreeMap<TopicPartition, (i32, i64)>> {
+    retried(|| async {
+        let leaders = cluster.leaders(&epochs.keys().cloned().collect::<Vec<_>>()).await?;
+        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+        for (at, &leader_epoch) in epochs {
+            let leader = leaders.get(at).ok_or(Error::rejected(ErrorCode::UnknownTopicOrPartition, None))?;
+            let entry =
+                OffsetForLeaderPartition { partition: at.partition, current_leader_epoch: -1, leader_epoch };
+            by_leader.entry(*leader).or_default().push((at, entry));
+        }
+        let mut found = BTreeMap::new();
+        for (leader, entries) in by_leader {
+            let topics =
+                by_topic(entries).map(|(topic, partitions)| OffsetForLeaderTopic { topic, partitions });
+            let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() };
+            for topic in cluster.node(leader, &request).await?.topics {
+                for it in topic.partitions {
+                    check(it.error_code, None)?;
+                    if it.leader_epoch >= 0 && it.end_offset >= 0 {
+                        let at = TopicPartition::new(topic.topic.as_str(), it.partition);
+                        found.insert(at, (it.leader_epoch, it.end_offset));
+                    }
+                }
+            }
+        }
+        Ok(found)
+    })
+    .await
+}
+
+/// One partition of a cluster.
+#[derive(Clone)]
+pub(super) struct Log {
+    pub(super) cluster: Cluster,
+    pub(super) at: TopicPartition,
+    pub(super) topic_id: Uuid,
+}
+
+impl Log {
+    /// Returns at least one whole batch from `offset` on, which must be below the high watermark, and their end.
+    pub(super) async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<(Bytes, i64)> {
+        let partition = FetchPartition {
+            partition: self.at.partition,
+            fetch_offset: offset,
+            partition_max_bytes: max_bytes,
+            ..Default::default()
+        };
+        let topic = FetchTopic {
+            topic: self.at.topic.to_string(),
+            topic_id: self.topic_id,
+            partitions: vec![partition],
+        };
+        let request = FetchRequest {
+            max_wait_ms: 500,
+            min_bytes: 1,
+            max_bytes,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let fetched = retried(|| async {
+            let leaders = self.cluster.leaders(std::slice::from_ref(&self.at)).await?;
+            let response = self.cluster.node(only(leaders.into_values().collect())?, &request).await?;
+            check(response.error_code, None)?;
+            let data = only(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())?;
+            check(data.error_code, None)?;
+            let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+            let (mut size, mut end) = (0, offset);
+            while let Ok(entry) = Entry::parse(&bytes[size..]) {
+                (size, end) = (size + entry.bytes().len(), entry.last_offset().saturating_add(1));
+            }
+            if end <= offset {
+                return Err(Error::rejected(
+                    ErrorCode::OffsetNotAvailable,
+                    Some("no batch was returned".to_owned()),
+                ));
+            }
+            Ok((bytes.slice(..size), end))
+        });
+        fetched
+            .await
+            .map_err(|why| Error::failed(format!("failed to fetch {} at offset {offset}: {why}", self.at)))
+    }
+
+    /// Reads a record of a mirror's topic.
+    pub(super) async fn record<T: Record>(&self, offset: i64) -> Result<T> {
+        records::decode(&self.fetch(offset, 1).await?.0, offset)
+    }
+
+    /// Reads the last committed status of a mirror's topic, and the offset after it.
+    pub(super) async fn status(&self) -> Result<(Status, i64)> {
+        let ends = ends(&self.cluster, [self.at.clone()], Isolation::ReadUncommitted).await?;
+        let end = only(ends.into_values().collect())?;
+        Ok((if end == 0 { Status::default() } else { self.record(end - 1).await? }, end))
+    }
+}

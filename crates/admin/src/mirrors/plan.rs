@@ -1,0 +1,296 @@
+//! Chooses where each partition is released.
+
+use std::collections::BTreeMap;
+
+use ottla_base::uuid_text;
+use ottla_import::command::{Command, Report};
+use ottla_import::{PartitionId, PartitionPoint, Phase, TopicPoint};
+use serde::Serialize;
+
+use super::definition::ReleaseOptions;
+use super::logs::to_each;
+use super::records::{RecordedPoint, Status};
+use crate::import::{Destination, DestinationTopic};
+use crate::{Error, Result};
+
+pub(super) type Topics = BTreeMap<String, DestinationTopic>;
+pub(super) type Reports = BTreeMap<PartitionId, Report>;
+
+/// What a failover would do now.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct FailoverPlan {
+    /// The time of the last consistent point, in milliseconds since the Unix epoch.
+    pub point_ms: Option<i64>,
+    /// The topics that become writable.
+    pub topics: Vec<ReleasedTopic>,
+    /// The number of groups whose offsets are set.
+    pub groups: usize,
+    /// The groups that have members at the destination, so that their offsets cannot be set.
+    pub active_groups: Vec<String>,
+    #[serde(skip)]
+    pub(super) at: RecordedPoint,
+}
+
+/// One topic of a [`FailoverPlan`].
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct ReleasedTopic {
+    /// Its name.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The number of copied offsets after the point, which are removed.
+    pub removed: i64,
+    /// What is special about it.
+    pub notes: Vec<String>,
+}
+
+/// Keeps the topics that the mirror copies or releases. One that is frozen or truncated belongs to the other direction.
+pub(super) fn copies(mut topics: Topics, owner: &str) -> Topics {
+    topics.retain(|_, it| {
+        it.state.as_ref().is_some_and(|state| state.owner == owner && state.phase >= Phase::Copying)
+    });
+    topics
+}
+
+pub(super) async fn inspect(destination: &Destination, copies: &Topics, owner: &str) -> Result<Reports> {
+    destination.ask_leaders(to_each(copies, owner, &Command::Inspect)).await
+}
+
+/// Returns the point of a partition that keeps no record.
+pub(super) fn empty(report: &Report) -> PartitionPoint {
+    PartitionPoint::new(report.log_start, report.log_start)
+}
+
+impl FailoverPlan {
+    /// Fails if the topics cannot be released that way.
+    pub(super) fn new(
+        status: &Status,
+        recorded: Option<&RecordedPoint>,
+        copies: &Topics,
+        reports: &Reports,
+        latest: bool,
+    ) -> Result<FailoverPlan> {
+        const LATEST: &str = "--latest releases what was copied, but transactions may then be partial";
+        if recorded.is_none() && !latest {
+            return Err(Error::failed(format!(
+                "the mirror has no consistent point yet\n    next: wait for one; {LATEST}"
+            )));
+        }
+        let mut plan = FailoverPlan { point_ms: status.point_ms, ..FailoverPlan::default() };
+        plan.at.point.time_ms = status.point_ms.unwrap_or(0);
+        plan.at.point.next_producer_id = recorded.map_or(0, |it| it.point.next_producer_id);
+        for (name, copy) in copies {
+            let Some(state) = copy.state.as_ref().filter(|state| state.phase == Phase::Copying) else {
+                return Err(Error::failed(format!(
+                    "a release of {name} has begun, and this mirror has no record of its point\n    next: delete that topic"
+                )));
+            };
+            let id = uuid_text::encode(&copy.id);
+            let cut = recorded
+                .filter(|it| it.copies.get(name) == Some(&id))
+                .and_then(|it| it.point.topics.get(name));
+            // Its records may be older than the mirror, so their absence from the point does not make them new.
+            let is_unknown = cut.is_none() && status.inherited.as_ref().is_none_or(|ids| ids.contains(&id));
+            let (mut partitions, mut removed) = (Vec::new(), 0);
+            for index in 0..copy.partitions {
+                let at = PartitionId::new(name.as_str(), index);
+                let report = reports
+                    .get(&at)
+                    .ok_or_else(|| Error::failed(format!("{at} has not reported its log")))?;
+                let is_reachable = |it: &PartitionPoint| {
+                    (it.end_offset <= report.end_offset || it.log_start >= it.end_offset)
+                        && it.end_offset >= report.min_truncation.max(report.log_start)
+                };
+                let chosen = match cut.and_then(|cut| cut.partitions.get(index as usize)) {
+                    Some(it) if !latest || it.end_offset >= report.high_watermark && is_reachable(it) => {
+                        it.clone()
+                    }
+                    _ if latest || is_unknown => {
+                        PartitionPoint::new(report.log_start, report.high_watermark.max(report.log_start))
+                    }
+                    _ => empty(report),
+                };
+                if !is_reachable(&chosen) {
+                    return Err(Error::failed(format!(
+                        "{at} cannot be released at offset {}: its log ends at {}, and cannot be truncated below {}\n    next: \
+                         {LATEST}",
+                        chosen.end_offset,
+                        report.end_offset,
+                        report.min_truncation.max(report.log_start)
+                    )));
+                }
+                removed += (report.end_offset - chosen.end_offset).max(0);
+                partitions.push(chosen);
+            }
+            let note = match cut.map(|cut| cut.partitions.len()) {
+                _ if latest => None,
+                None if is_unknown => {
+                    Some("is in no point, and keeps what was copied; transactions may be partial".to_owned())
+                }
+                None => Some("is newer than the point, and is released empty".to_owned()),
+                Some(known) if known < partitions.len() => Some(format!(
+                    "the partitions from {known} on are newer than the point, and are released empty"
+                )),
+                Some(_) => None,
+            };
+            let problem = status.topics.get(name).and_then(|topic| topic.problem.clone());
+            let notes = note.into_iter().chain(problem).collect();
+            plan.topics.push(ReleasedTopic {
+                name: name.clone(),
+                partitions: copy.partitions,
+                removed,
+                notes,
+            });
+            plan.at
+                .point
+                .topics
+                .insert(name.clone(), TopicPoint::new(uuid_text::encode(&state.source_topic_id), partitions));
+            plan.at.copies.insert(name.clone(), id);
+        }
+        if let Some(recorded) = recorded {
+            plan.add_groups(recorded);
+        }
+        Ok(plan)
+    }
+
+    fn add_groups(&mut self, recorded: &RecordedPoint) {
+        let is_same =
+            |name: &str| self.at.copies.get(name).is_some_and(|id| recorded.copies.get(name) == Some(id));
+        let mut groups = recorded.point.renamed(|name| is_same(name).then(|| name.to_owned())).groups;
+        for (name, offsets) in groups.values_mut().flatten() {
+            for (index, offset) in offsets {
+                let end = self.at.point.partition(name, *index).map_or(0, |it| it.end_offset);
+                if offset.offset > end {
+                    (offset.offset, offset.leader_epoch) = (end, -1);
+                }
+            }
+        }
+        (self.groups, self.at.point.groups) = (groups.len(), groups);
+    }
+
+    /// Fails if a group's members would hold up the release.
+    pub fn check_groups(&self, options: ReleaseOptions) -> Result<()> {
+        if self.active_groups.is_empty() || options.skip_active_groups {
+            return Ok(());
+        }
+        Err(Error::failed(format!(
+            "the offsets of groups that have members at the destination cannot be set: {}\n    next: stop their consumers, or \
+             add --skip-active-groups to leave their offsets as they are",
+            self.active_groups.join(", ")
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_import::{GroupOffset, ImportState};
+    use uuid::Uuid;
+
+    use super::*;
+
+    struct Case {
+        status: Status,
+        recorded: Option<RecordedPoint>,
+        copies: Topics,
+        reports: Reports,
+    }
+
+    fn id(number: u128) -> String {
+        uuid_text::encode(&Uuid::from_u128(number))
+    }
+
+    impl Case {
+        /// A point at offset 7 of `old-0`. Every log has 10 committed records and 2 more.
+        fn new() -> Case {
+            let mut recorded = RecordedPoint::default();
+            let mut cut = PartitionPoint::new(0, 7);
+            cut.commits = vec![42];
+            recorded.point.topics.insert("old".to_owned(), TopicPoint::new(id(9), vec![cut]));
+            recorded.copies.insert("old".to_owned(), id(1));
+            let offsets = [(0, GroupOffset::new(6, 2, String::new()))].into();
+            recorded.point.groups.insert("g".to_owned(), [("old".to_owned(), offsets)].into());
+            let status = Status { point_ms: Some(5), inherited: Some([id(3)].into()), ..Status::default() };
+            let mut case =
+                Case { status, recorded: Some(recorded), copies: Topics::new(), reports: Reports::new() };
+            for (name, number, partitions) in [("old", 1, 2), ("new", 2, 1), ("inherited", 3, 1)] {
+                let state = Some(ImportState::new(Phase::Copying, "mirror.dr", Uuid::from_u128(9)));
+                let (id, configs) = (Uuid::from_u128(number), BTreeMap::new());
+                case.copies.insert(
+                    name.to_owned(),
+                    DestinationTopic { id, partitions, replication_factor: 1, state, configs },
+                );
+                let mut report = Report::default();
+                (report.high_watermark, report.end_offset) = (10, 12);
+                case.reports.extend((0..partitions).map(|index| (PartitionId::new(name, index), report)));
+            }
+            case
+        }
+
+        fn plan(&self, latest: bool) -> Result<FailoverPlan> {
+            FailoverPlan::new(&self.status, self.recorded.as_ref(), &self.copies, &self.reports, latest)
+        }
+
+        fn old(&mut self) -> &mut Report {
+            self.reports.get_mut(&PartitionId::new("old", 0)).unwrap()
+        }
+    }
+
+    /// The ends of `inherited-0`, `new-0`, `old-0` and `old-1`.
+    fn ends(plan: &FailoverPlan) -> Vec<i64> {
+        plan.at.point.topics.values().flat_map(|topic| &topic.partitions).map(|it| it.end_offset).collect()
+    }
+
+    #[test]
+    fn only_what_is_newer_than_the_point_is_released_empty() {
+        let plan = Case::new().plan(false).unwrap();
+        assert_eq!(ends(&plan), [10, 0, 7, 0]);
+        assert_eq!(
+            plan.topics.iter().map(|it| (it.removed, it.notes.len())).collect::<Vec<_>>(),
+            [(2, 1), (12, 1), (17, 1)]
+        );
+        assert_eq!(plan.at.point.partition("old", 0).unwrap().commits, [42]);
+        assert_eq!(plan.groups, 1);
+    }
+
+    #[test]
+    fn latest_keeps_the_committed_records_and_is_the_only_way_without_a_point() {
+        let mut case = Case::new();
+        let plan = case.plan(true).unwrap();
+        assert_eq!((ends(&plan), plan.groups), (vec![10; 4], 1));
+        assert!(
+            plan.at.point.partition("old", 0).unwrap().commits.is_empty(),
+            "it may be a later transaction"
+        );
+        case.recorded = None;
+        assert!(case.plan(false).is_err());
+        assert_eq!(ends(&case.plan(true).unwrap()), [10; 4]);
+    }
+
+    #[test]
+    fn a_point_does_not_apply_to_a_topic_that_was_copied_again() {
+        let mut case = Case::new();
+        case.copies.get_mut("old").unwrap().id = Uuid::from_u128(4);
+        let plan = case.plan(false).unwrap();
+        assert_eq!((ends(&plan), plan.groups), (vec![10, 0, 0, 0], 0));
+    }
+
+    #[test]
+    fn a_point_that_a_log_cannot_reach_is_refused() {
+        let mut case = Case::new();
+        case.old().min_truncation = 8;
+        assert!(case.plan(false).is_err());
+        (case.old().min_truncation, case.old().high_watermark, case.old().end_offset) = (0, 4, 4);
+        assert!(case.plan(false).is_err());
+        let offset = &case.plan(true).unwrap().at.point.groups["g"]["old"][&0];
+        assert_eq!((offset.offset, offset.leader_epoch), (4, -1));
+    }
+
+    #[test]
+    fn a_release_without_its_record_is_not_continued() {
+        let mut case = Case::new();
+        case.copies.get_mut("old").unwrap().state.as_mut().unwrap().phase = Phase::Releasing;
+        assert!(case.plan(false).is_err() && case.plan(true).is_err());
+    }
+}

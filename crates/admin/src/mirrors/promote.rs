@@ -1,0 +1,438 @@
+//! The planned switch: fences the source, waits until the mirror has everything, and releases the topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_base::uuid_text;
+use ottla_client::{Cluster, Isolation, TopicPartition};
+use ottla_import::{ImportState, Phase, Point, TopicChange};
+use ottla_records::Entry as LogEntry;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::definition::{ReleaseOptions, ReleaseRequest, Target, owner};
+use super::groups::{self, Group};
+use super::logs::{self, Log};
+use super::records::Status;
+use super::{Mirror, Progress};
+use crate::acl::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
+use crate::import::Destination;
+use crate::{Admin, Error, ErrorKind, GroupType, Offsets, Result, TopicIndex};
+
+/// How long a source that may still be written must stay unchanged.
+const QUIET_TIME: Duration = Duration::from_secs(5);
+
+/// How the producers of a source are stopped.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct Fence {
+    /// Whether it is an ACL that denies Write, which does not stop super users. Otherwise the topics are frozen.
+    pub is_acl: bool,
+    /// The topics that are fenced.
+    pub fenced: BTreeSet<String>,
+    /// The topics that a promotion will fence.
+    pub open: BTreeSet<String>,
+    /// The topics that cannot be fenced, each with the reason.
+    pub impossible: BTreeMap<String, String>,
+}
+
+/// The result of a promotion.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Promotion {
+    /// The topics that are writable at the destination.
+    pub topics: Vec<String>,
+    /// The source's fence, which stays.
+    pub fence: Fence,
+    /// The partitions in which the source has records that the destination lacks.
+    pub missed: Vec<String>,
+}
+
+struct Source {
+    admin: Admin,
+    owner: String,
+    /// `None` if the source is not Ottla.
+    importing: Option<Destination>,
+}
+
+fn denial(topic: &str) -> (ResourcePattern, Entry) {
+    let (principal, host) = ("User:*".to_owned(), "*".to_owned());
+    (
+        ResourcePattern { resource: Resource::Topic, name: topic.to_owned(), pattern: Pattern::Literal },
+        Entry { principal, host, operation: Operation::Write, permission: Permission::Deny },
+    )
+}
+
+impl Fence {
+    fn of_acls(topics: impl Iterator<Item = String>, acls: &[(ResourcePattern, Vec<Entry>)]) -> Fence {
+        let mut fence = Fence { is_acl: true, ..Fence::default() };
+        for name in topics {
+            let (resource, entry) = denial(&name);
+            let applies = |it: &ResourcePattern| match it.pattern {
+                _ if it.resource != Resource::Topic => false,
+                Pattern::Prefixed => name.starts_with(&it.name),
+                _ => it.name == name || it.name == "*",
+            };
+            if acls.iter().any(|(it, entries)| *it == resource && entries.contains(&entry)) {
+                fence.fenced.insert(name);
+            } else if acls.iter().any(|(it, _)| applies(it)) {
+                fence.open.insert(name);
+            } else {
+                // Either only super users can write it, or allow.everyone.if.no.acl.found is set.
+                fence
+                    .impossible
+                    .insert(name, "it has no ACL, and a first one could also stop its readers".to_owned());
+            }
+        }
+        fence
+    }
+}
+
+impl Source {
+    /// Fails unless `cluster` is the one that the mirror copies.
+    async fn of(mirror: &Mirror, status: &Status, cluster: &Cluster) -> Result<Source> {
+        let name = &mirror.definition.name;
+        match status.source_cluster.as_ref().or(mirror.definition.target()?.source_cluster.as_ref()) {
+            Some(id) if *id == cluster.cluster_id() => Ok(Source::new(name, cluster).await),
+            Some(id) => Err(Error::failed(format!(
+                "the mirror {name} copies the cluster {id}, but the source's address leads to {}",
+                cluster.cluster_id()
+            ))),
+            None => Err(Error::failed(format!(
+                "the mirror {name} has never reached its source\n    next: ottla mirror status {name}"
+            ))),
+        }
+    }
+
+    async fn new(name: &str, cluster: &Cluster) -> Source {
+        Source {
+            admin: Admin::new(cluster),
+            owner: owner(name),
+            importing: Destination::connect(cluster).await.ok(),
+        }
+    }
+
+    /// Returns the source's topics, and the names of those that the mirror selects.
+    async fn topics(&self, mirror: &Mirror) -> Result<(TopicIndex, Vec<String>)> {
+        let (metadata, filter) = (self.admin.cluster.metadata(None).await?, mirror.definition.filter()?);
+        let names =
+            metadata.topics.iter().filter_map(|topic| topic.name.clone()).filter(|name| filter.matches(name));
+        Ok((TopicIndex::of(&metadata), names.collect()))
+    }
+
+    async fn describe(&self, names: &[String]) -> Result<Fence> {
+        let mut fence = Fence::default();
+        let Some(importing) = &self.importing else {
+            return match self.admin.describe_acls(None).await {
+                Ok(acls) => Ok(Fence::of_acls(names.iter().cloned(), &acls)),
+                Err(why) if why.kind() == ErrorKind::Rejected => {
+                    let why = format!("the source is not Ottla, and its ACLs cannot be used: {why}");
+                    fence.impossible = names.iter().map(|name| (name.clone(), why.clone())).collect();
+                    Ok(fence)
+                }
+                Err(error) => Err(error),
+            };
+        };
+        let topics = importing.topics().await?;
+        for (name, topic) in names.iter().filter_map(|name| Some((name.clone(), topics.get(name)?))) {
+            match &topic.state {
+                None => _ = fence.open.insert(name),
+                Some(state) if state.phase == Phase::Frozen && state.owner == self.owner => {
+                    _ = fence.fenced.insert(name)
+                }
+                Some(state) => {
+                    _ = fence.impossible.insert(name, format!("it is {} for {}", state.phase, state.owner))
+                }
+            }
+        }
+        Ok(fence)
+    }
+
+    /// Fences or unfences one topic.
+    async fn set(&self, name: &str, index: &TopicIndex, is_fenced: bool) -> Result<()> {
+        let Some(importing) = &self.importing else {
+            let (resource, entry) = denial(name);
+            return match is_fenced {
+                true => self.admin.create_acls(vec![(resource, entry)]).await?.into_iter().collect(),
+                false => self.admin.delete_acls(vec![(resource, Some(entry))]).await?.into_iter().collect(),
+            };
+        };
+        let id = index.id(name);
+        let frozen = Some(ImportState::new(Phase::Frozen, &self.owner, id));
+        let (from, to) = if is_fenced { (None, frozen) } else { (frozen, None) };
+        importing.change_topic(name, &TopicChange::new(id, from, to)).await
+    }
+
+    /// Returns the partitions that have records after the point, or that it lacks. A late marker does not count.
+    async fn missed(&self, index: &TopicIndex, names: &[String], point: &Point) -> Result<Vec<String>> {
+        let mut missed = Vec::new();
+        for (at, end) in
+            logs::ends(&self.admin.cluster, partitions(index, names), Isolation::ReadUncommitted).await?
+        {
+            let log =
+                Log { cluster: self.admin.cluster.clone(), topic_id: index.id(&at.topic), at: at.clone() };
+            let is_same =
+                point.topics.get(&*at.topic).is_some_and(|it| it.id == uuid_text::encode(&log.topic_id));
+            let mut offset =
+                point.partition(&at.topic, at.partition).filter(|_| is_same).map_or(0, |it| it.end_offset);
+            while offset < end {
+                match log.fetch(offset, 1).await {
+                    Ok((bytes, next)) if is_marker(&bytes) => offset = next,
+                    _ => {
+                        missed.push(at.to_string());
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(missed)
+    }
+}
+
+fn is_marker(bytes: &[u8]) -> bool {
+    LogEntry::parse(bytes)
+        .is_ok_and(|it| it.bytes().len() == bytes.len() && it.as_batch().is_some_and(|it| it.is_control()))
+}
+
+fn partitions(index: &TopicIndex, names: &[String]) -> Vec<TopicPartition> {
+    names.iter().filter_map(|name| index.partitions(name)).flatten().collect()
+}
+
+/// Returns what the point lacks of the source's ends, and of the groups' offsets that were read before it.
+fn uncovered(point: &Point, ends: &Offsets, groups: &[Group]) -> Option<String> {
+    for (at, end) in ends {
+        if point.partition(&at.topic, at.partition).is_none_or(|it| it.end_offset != *end) {
+            return Some(format!("the last point does not end where {at} does"));
+        }
+    }
+    for group in groups.iter().filter(|group| group.kind != GroupType::Share) {
+        for (at, offset) in &group.offsets {
+            let Some(end) = ends.get(at) else { continue };
+            let copied =
+                point.groups.get(&group.id).and_then(|topics| topics.get(&*at.topic)?.get(&at.partition));
+            if copied.is_none_or(|copied| copied.offset < *offset.min(end)) {
+                return Some(format!("the last point lacks the offset of the group {} in {at}", group.id));
+            }
+        }
+    }
+    None
+}
+
+fn check_topics(status: &Status) -> Result<()> {
+    status.topic_problem().map_or(Ok(()), |why| {
+        Err(Error::failed(format!("a promotion would lose records of the topic {why}")))
+    })
+}
+
+impl Admin {
+    /// Returns how a promotion fences the source, and what is fenced now.
+    pub async fn describe_fence(&self, name: &str, source: &Cluster) -> Result<Fence> {
+        let mirror = self.mirror(name).await?;
+        let source = Source::of(&mirror, &mirror.status().await?, source).await?;
+        source.describe(&source.topics(&mirror).await?.1).await
+    }
+
+    /// Switches to the destination without losing anything. It can be repeated, and leaves the source fenced also if it fails.
+    pub async fn promote(
+        &self,
+        name: &str,
+        source: &Cluster,
+        skip_active_groups: bool,
+        limit: Duration,
+        progress: Progress<'_>,
+    ) -> Result<Promotion> {
+        let (mut mirror, until) = (self.mirror(name).await?, Instant::now() + limit);
+        let (status, options) =
+            (mirror.status().await?, ReleaseOptions { latest: false, skip_active_groups });
+        let source = Source::of(&mirror, &status, source).await?;
+        let target = mirror.definition.target()?;
+        if status.release_offset.is_none() && status.open_request(target.release.as_ref()).is_none() {
+            if target.paused {
+                return Err(Error::failed(format!(
+                    "the mirror {name} is paused\n    next: ottla mirror resume {name}"
+                )));
+            }
+            // Producers are stopped only for a mirror that works.
+            check_topics(&mirror.wait_for_point(limit).await?)?;
+            self.plan_failover(name, options).await?.map_or(Ok(()), |plan| plan.check_groups(options))?;
+            self.catch_up(&mut mirror, &source, until, progress).await?;
+        }
+        let release =
+            self.release_mirror(&mirror, ReleaseRequest::new(options, true), limit, progress).await?;
+        let (index, names) = source.topics(&mirror).await?;
+        let missed = source.missed(&index, &names, &release.at.point).await?;
+        Ok(Promotion {
+            topics: release.at.copies.into_keys().collect(),
+            fence: source.describe(&names).await?,
+            missed,
+        })
+    }
+
+    /// Fences the source's topics, and returns once a recorded point has all that they hold.
+    async fn catch_up(
+        &self,
+        mirror: &mut Mirror,
+        source: &Source,
+        until: Instant,
+        progress: Progress<'_>,
+    ) -> Result<()> {
+        let (cluster, mut shown) = (&source.admin.cluster, String::new());
+        loop {
+            let (index, names) = source.topics(mirror).await?;
+            let is_fenced = self.fence(mirror, source, &index, &names, progress).await?;
+            let read = |isolation| logs::ends(cluster, partitions(&index, &names), isolation);
+            let (began, stable) = (Instant::now(), read(Isolation::ReadCommitted).await?);
+            let groups = groups::all(&source.admin, &index).await?;
+            let status =
+                mirror.wait_for_point(until.saturating_duration_since(began).max(QUIET_TIME)).await?;
+            check_topics(&status)?;
+            let point = mirror.point(&status).await?.unwrap_or_default().point;
+            if !is_fenced {
+                sleep(QUIET_TIME.saturating_sub(began.elapsed())).await;
+            }
+            let ends = read(Isolation::ReadUncommitted).await?;
+            let (later_index, later_names) = source.topics(mirror).await?;
+            let why = match ends.iter().find(|(at, end)| stable.get(*at) != Some(*end)) {
+                Some((at, _)) => format!("{at} has an open transaction, or is still written"),
+                None if partitions(&later_index, &later_names).len() != ends.len() => {
+                    "the source's topics have changed".to_owned()
+                }
+                None => match uncovered(&point, &ends, &groups) {
+                    Some(why) => why,
+                    None => return Ok(()),
+                },
+            };
+            if Instant::now() > until {
+                return Err(Error::failed(format!("nothing was released, because {why}")));
+            } else if shown != why {
+                progress(&format!("waiting: {why}"));
+                shown = why;
+            }
+        }
+    }
+
+    /// Returns whether no client can write any of the topics.
+    async fn fence(
+        &self,
+        mirror: &mut Mirror,
+        source: &Source,
+        index: &TopicIndex,
+        names: &[String],
+        progress: Progress<'_>,
+    ) -> Result<bool> {
+        let fence = source.describe(names).await?;
+        let target = mirror.definition.target()?;
+        if fence.is_acl && target.denied_before.is_none() && !fence.open.is_empty() {
+            let target =
+                Target { denied_before: Some(fence.fenced.iter().cloned().collect()), ..target.clone() };
+            self.set_target(&mirror.definition.name, &target).await?;
+            mirror.definition.set_target(target);
+        }
+        for name in &fence.open {
+            match source.set(name, index, true).await {
+                Err(why) if why.to_string().to_lowercase().contains("authoriz") => {
+                    progress(&format!(
+                        "cannot fence {name}, so the source must stay unchanged for {} s: {why}",
+                        QUIET_TIME.as_secs()
+                    ));
+                    return Ok(false);
+                }
+                result => result
+                    .map_err(|why| Error::failed(format!("failed to fence {name} at the source: {why}")))?,
+            }
+        }
+        if !fence.open.is_empty() {
+            progress(&format!("fenced {} topics at the source", fence.open.len()));
+        }
+        Ok(!fence.is_acl && fence.impossible.is_empty())
+    }
+
+    /// Lets producers write to the source again after a promotion, and returns the topics. If the promotion has succeeded, both
+    /// clusters are writable afterwards. With `validate_only` it changes nothing.
+    pub async fn unfence(&self, name: &str, source: &Cluster, validate_only: bool) -> Result<Vec<String>> {
+        let (source, before) = match self.find_mirror(name).await? {
+            Some(mirror) => {
+                let (status, target) = (mirror.status().await?, mirror.definition.target()?);
+                if status.open_request(target.release.as_ref()).is_some() {
+                    mirror.unreleased_target().await?;
+                }
+                (
+                    Source::of(&mirror, &status, source).await?,
+                    Some((target.clone(), mirror.definition.filter()?)),
+                )
+            }
+            None => (Source::new(name, source).await, None),
+        };
+        let metadata = source.admin.cluster.metadata(None).await?;
+        let mut names: Vec<String> = metadata.topics.iter().filter_map(|topic| topic.name.clone()).collect();
+        if source.importing.is_none() {
+            let Some((target, filter)) = &before else {
+                return Err(Error::failed(format!(
+                    "the cluster has no mirror {name}, so its ACLs are not known\n    next: remove the ACLs that deny Write to \
+                     User:* with kafka-acls"
+                )));
+            };
+            names.retain(|name| {
+                filter.matches(name) && target.denied_before.as_ref().is_some_and(|kept| !kept.contains(name))
+            });
+        }
+        let (index, fenced) = (TopicIndex::of(&metadata), source.describe(&names).await?.fenced);
+        for topic in fenced.iter().filter(|_| !validate_only) {
+            source.set(topic, &index, false).await?;
+        }
+        if let Some((target, _)) =
+            before.filter(|(target, _)| target.denied_before.is_some() && !validate_only)
+        {
+            self.set_target(name, &Target { denied_before: None, ..target }).await?;
+        }
+        Ok(fenced.into_iter().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_import::{GroupOffset, PartitionPoint, TopicPoint};
+
+    use super::*;
+
+    #[test]
+    fn a_topic_without_acls_gets_no_denial() {
+        let (denied, entry) = denial("a");
+        let prefix = ResourcePattern { pattern: Pattern::Prefixed, name: "b".to_owned(), ..denied.clone() };
+        let group = ResourcePattern { resource: Resource::Group, name: "*".to_owned(), ..denied.clone() };
+        let allowed = vec![Entry { permission: Permission::Allow, ..entry.clone() }];
+        let acls = [(denied, vec![entry]), (prefix, allowed.clone()), (group, allowed)];
+        let fence = Fence::of_acls(["a", "b1", "c"].map(String::from).into_iter(), &acls);
+        assert!(
+            fence.fenced.iter().eq(["a"])
+                && fence.open.iter().eq(["b1"])
+                && fence.impossible.keys().eq(["c"])
+        );
+    }
+
+    #[test]
+    fn a_point_must_have_the_ends_and_the_offsets() {
+        let mut point = Point::default();
+        point.topics.insert("t".to_owned(), TopicPoint::new(String::new(), vec![PartitionPoint::new(0, 9)]));
+        point.groups.insert(
+            "g".to_owned(),
+            [("t".to_owned(), [(0, GroupOffset::new(5, -1, String::new()))].into())].into(),
+        );
+        let offsets = |index, offset| Offsets::from([(TopicPartition::new("t", index), offset)]);
+        let group = |id: &str, offset| {
+            [Group {
+                id: id.to_owned(),
+                kind: GroupType::Classic,
+                has_members: false,
+                offsets: offsets(0, offset),
+            }]
+        };
+        assert_eq!(uncovered(&point, &offsets(0, 9), &group("g", 5)), None);
+        assert!(
+            uncovered(&point, &offsets(0, 10), &[]).is_some()
+                && uncovered(&point, &offsets(1, 0), &[]).is_some()
+        );
+        assert!(uncovered(&point, &offsets(0, 9), &group("g", 6)).is_some());
+        assert!(uncovered(&point, &offsets(0, 9), &group("other", 1)).is_some());
+    }
+}

@@ -1,0 +1,304 @@
+//! `ottla mirror`: makes a cluster follow another one, and switches between them.
+
+mod show;
+mod source;
+mod switch;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand};
+use ottla_admin::Admin;
+use ottla_admin::mirrors::NewMirror;
+use serde::Serialize;
+use serde_json::json;
+
+use super::{Output, OutputFormat, block_on, end, join, rebalance};
+use crate::json_output::json;
+
+/// How long `pause` waits for the mirror's broker.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Mirror another cluster's topics with the same offsets, and fail over to them.
+#[derive(Debug, Parser)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    /// Bootstrap servers of the cluster that holds the copy, as a comma-separated list of host:port.
+    #[arg(
+        short,
+        long,
+        visible_alias = "bootstrap-server",
+        env = "OTTLA_BOOTSTRAP",
+        default_value = "localhost:9092",
+        global = true
+    )]
+    bootstrap: String,
+    #[command(flatten)]
+    output: Output,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  ottla mirror create dr -b standby:9092 --source primary:9092
+  ottla mirror status dr -b standby:9092
+  ottla mirror failover dr -b standby:9092 --yes     the source is lost
+  ottla mirror promote dr -b standby:9092 --yes      a planned switch
+  ottla mirror failback dr -b primary:9092 --source standby:9092 --save-tail ./tail --yes";
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Start to copy a source's topics, settings and group offsets. The copies are read-only.
+    Create {
+        /// The mirror's name.
+        name: String,
+        /// Bootstrap servers of the source, which may be Ottla or Apache Kafka.
+        #[arg(long, value_name = "HOST:PORT")]
+        source: String,
+        #[command(flatten)]
+        config: SourceConfig,
+        /// Comma-separated regular expressions of the topics to copy. Defaults to all that do not begin with __.
+        #[arg(long, value_name = "PATTERN")]
+        topics: Option<String>,
+        /// Comma-separated regular expressions of the topics to leave out.
+        #[arg(long, value_name = "PATTERN")]
+        exclude: Option<String>,
+        /// Read at most this many bytes per second, as in 50M.
+        #[arg(long, value_name = "BYTES", value_parser = throttle)]
+        throttle: Option<u64>,
+    },
+    /// List the mirrors.
+    List,
+    /// Show a mirror's state, lag, last consistent point and topics.
+    Status {
+        /// The mirror's name.
+        name: String,
+        /// First wait up to this long for a point that has everything that the source has now.
+        #[arg(long, value_name = "SECONDS")]
+        wait: Option<u32>,
+    },
+    /// Stop copying for now. A failover stays possible.
+    Pause {
+        /// The mirror's name.
+        name: String,
+    },
+    /// Continue copying, or change the throttle or the source's credentials.
+    Resume {
+        /// The mirror's name.
+        name: String,
+        /// Read at most this many bytes per second, as in 50M. 0 removes the limit.
+        #[arg(long, value_name = "BYTES", value_parser = throttle)]
+        throttle: Option<u64>,
+        #[command(flatten)]
+        config: SourceConfig,
+    },
+    /// Delete a mirror. Its topics stay.
+    Delete {
+        /// The mirror's name.
+        name: String,
+        /// Do it. Without this, only print the plan.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Make the topics writable at the last consistent point, without the source.
+    Failover {
+        #[command(flatten)]
+        switch: Switch,
+        /// Leave the offsets of groups that have members at the destination as they are.
+        #[arg(long)]
+        skip_active_groups: bool,
+        /// Keep everything that was copied, also after the last point. Transactions may then be partial.
+        #[arg(long)]
+        latest: bool,
+    },
+    /// Stop the source's producers, copy the rest, and make the topics writable. Nothing is lost.
+    Promote {
+        #[command(flatten)]
+        switch: Switch,
+        /// Bootstrap servers of the source. Defaults to the mirror's.
+        #[arg(long, value_name = "HOST:PORT")]
+        source: Option<String>,
+        #[command(flatten)]
+        config: SourceConfig,
+        /// Leave the offsets of groups that have members at the destination as they are.
+        #[arg(long)]
+        skip_active_groups: bool,
+    },
+    /// Let producers write to the source again, after a promotion was given up.
+    Unfence {
+        /// The mirror's name.
+        name: String,
+        /// Bootstrap servers of the source. Defaults to the mirror's.
+        #[arg(long, value_name = "HOST:PORT")]
+        source: Option<String>,
+        #[command(flatten)]
+        config: SourceConfig,
+        /// Do it. Without this, only print the plan.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Make the old source (-b) a mirror of the cluster that has taken over. Saves and removes its unmirrored tail.
+    Failback {
+        #[command(flatten)]
+        switch: Switch,
+        /// Bootstrap servers of the cluster that has taken over.
+        #[arg(long, value_name = "HOST:PORT")]
+        source: String,
+        #[command(flatten)]
+        config: SourceConfig,
+        /// The directory for the records that are removed from the old source.
+        #[arg(long, value_name = "DIR", required_if_eq("yes", "true"))]
+        save_tail: Option<PathBuf>,
+        /// Read at most this many bytes per second, as in 50M.
+        #[arg(long, value_name = "BYTES", value_parser = throttle)]
+        throttle: Option<u64>,
+    },
+}
+
+#[derive(Debug, Args)]
+struct SourceConfig {
+    /// Client properties file for the source, if it requires TLS or SASL authentication.
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct Switch {
+    /// The mirror's name.
+    name: String,
+    /// Do it. Without this, only print the plan.
+    #[arg(short, long)]
+    yes: bool,
+    /// Give up a wait after this long. The command can be run again.
+    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    timeout: u32,
+}
+
+fn throttle(text: &str) -> Result<u64, String> {
+    if text == "0" { Ok(0) } else { rebalance::rate(text).map(i64::unsigned_abs) }
+}
+
+fn seconds(seconds: u32) -> Duration {
+    Duration::from_secs(seconds.into())
+}
+
+/// The destination, and the form of the output.
+struct Context {
+    admin: Admin,
+    bootstrap: String,
+    is_json: bool,
+}
+
+impl Context {
+    /// Prints the result of a command.
+    fn print(&self, value: &impl Serialize, text: &str) {
+        if self.is_json {
+            println!("{}", json(value));
+        } else {
+            self.say(text);
+        }
+    }
+
+    /// Prints text that JSON output leaves out.
+    fn say(&self, text: &str) {
+        if !self.is_json {
+            println!("{}", ottla_cli::stdio::without_controls(text.trim_end()));
+        }
+    }
+}
+
+pub(super) fn run(arguments: Arguments) -> ExitCode {
+    block_on(async { end(work(arguments).await.map(|()| ExitCode::SUCCESS)) })
+}
+
+async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(), String> {
+    let cx = Context {
+        admin: Admin::new(&join(&bootstrap).await?),
+        bootstrap,
+        is_json: output.form() == OutputFormat::Json,
+    };
+    match command {
+        Command::Create { name, source, config, topics, exclude, throttle } => {
+            let mut mirror = NewMirror::default();
+            (mirror.source, mirror.properties) = (source, config.for_brokers()?);
+            (mirror.topics, mirror.exclude, mirror.throttle) = (topics, exclude, throttle);
+            mirror.source_cluster_id = source::probe(&mirror).await?;
+            let continued = cx.admin.create_mirror(&name, &mirror).await?;
+            let mut text = format!("created the mirror {name} of {}\n", mirror.source);
+            if !continued.is_empty() {
+                text += &format!("it continues the read-only topics {}\n", show::names(&continued));
+            }
+            text += &format!("    next: ottla mirror status {name} -b {}", cx.bootstrap);
+            cx.print(&json!({ "mirror": name, "done": "created", "continued": continued }), &text);
+        }
+        Command::List => {
+            let mirrors = cx.admin.describe_mirrors().await?;
+            cx.print(&mirrors, &show::list(&mirrors));
+        }
+        Command::Status { name, wait } => {
+            let status = match wait {
+                Some(wait) => cx.admin.wait_for_mirror_point(&name, seconds(wait)).await?,
+                None => cx.admin.describe_mirror(&name).await?,
+            };
+            cx.print(&status, &show::status(&status));
+        }
+        Command::Pause { name } => {
+            cx.admin.pause_mirror(&name, PAUSE_TIMEOUT).await?;
+            cx.print(&json!({ "mirror": name, "done": "paused" }), &format!("paused the mirror {name}"));
+        }
+        Command::Resume { name, throttle, config } => {
+            let properties = config.source_config.is_some().then(|| config.for_brokers()).transpose()?;
+            cx.admin.resume_mirror(&name, throttle, properties.as_ref()).await?;
+            cx.print(&json!({ "mirror": name, "done": "resumed" }), &format!("resumed the mirror {name}"));
+        }
+        Command::Delete { name, yes } => {
+            let left = cx.admin.delete_mirror(&name, !yes).await?;
+            let done = if yes { "deleted" } else { "would delete" };
+            let mut text = format!("{done} the mirror {name}\n");
+            if !left.is_empty() {
+                text += &format!(
+                    "these topics stay read-only: {}\nottla mirror create with the same name and source continues them, and a \
+                     failover then makes them writable\n",
+                    show::names(&left)
+                );
+            }
+            text += if yes { "" } else { switch::ADD_YES };
+            cx.print(&json!({ "mirror": name, "deleted": yes, "read_only": left }), &text);
+        }
+        Command::Failover { switch, skip_active_groups, latest } => {
+            cx.failover(&switch, skip_active_groups, latest).await?
+        }
+        Command::Promote { switch, source, config, skip_active_groups } => {
+            let source = cx.source(&switch.name, source, &config).await?;
+            cx.promote(&switch, &source, skip_active_groups).await?;
+        }
+        Command::Unfence { name, source, config, yes } => {
+            cx.unfence(&name, &cx.source(&name, source, &config).await?.1, yes).await?
+        }
+        Command::Failback { switch, source, config, save_tail, throttle } => {
+            let mut reverse = NewMirror::default();
+            (reverse.source, reverse.properties, reverse.throttle) =
+                (source, config.for_brokers()?, throttle);
+            cx.failback(&switch, reverse, save_tail.as_deref()).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failback_removes_nothing_without_a_place_for_the_tail() {
+        let parse = |more: &str| {
+            let line = format!("mirror failback dr --bootstrap-server a:1 --source b:1{more}");
+            Arguments::try_parse_from(line.split(' ')).map(|arguments| arguments.bootstrap).ok()
+        };
+        assert_eq!(parse("").as_deref(), Some("a:1"));
+        assert_eq!(parse(" --yes"), None);
+        assert!(parse(" --yes --save-tail dir").is_some());
+    }
+}

@@ -1,0 +1,168 @@
+//! The text output of `ottla mirror`.
+
+use std::fmt::Write as _;
+
+use ottla_admin::mirrors::{FailbackPlan, FailoverPlan, Fence, ReleaseOptions};
+use ottla_base::clock::now_ms;
+use ottla_status::recovery::MirrorStatus;
+
+use crate::native::status::{plain, table};
+
+/// A longer list of names is cut short. JSON output has all of them.
+const MAX_NAMES: usize = 20;
+
+pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let mut names = names.into_iter();
+    let shown: Vec<String> = names.by_ref().take(MAX_NAMES).map(|name| plain(name)).collect();
+    match names.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
+fn age(point_ms: Option<i64>) -> String {
+    match point_ms.map(|at_ms| (now_ms() - at_ms).max(0)) {
+        None => "none yet".to_owned(),
+        Some(ms @ ..120_000) => format!("{:.1} s ago", ms as f64 / 1e3),
+        Some(ms @ ..7_200_000) => format!("{} min ago", ms / 60_000),
+        Some(ms) => format!("{} h ago", ms / 3_600_000),
+    }
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
+}
+
+pub(super) fn list(mirrors: &[MirrorStatus]) -> String {
+    if mirrors.is_empty() {
+        return "no mirrors\n    next: ottla mirror create NAME --source HOST:PORT".to_owned();
+    }
+    let row = |it: &MirrorStatus| {
+        let problems = it.topics.iter().filter(|topic| topic.problem.is_some()).count()
+            + usize::from(it.problem.is_some());
+        let (name, source, state) = (it.name.clone(), it.source.clone(), it.state.clone());
+        vec![
+            name,
+            source,
+            state,
+            it.topics.len().to_string(),
+            or_dash(it.lag),
+            age(it.point_ms),
+            problems.to_string(),
+        ]
+    };
+    let mut out = String::new();
+    table(
+        &mut out,
+        &["MIRROR", "SOURCE", "STATE", "TOPICS", "LAG", "POINT", "PROBLEMS"],
+        mirrors.iter().map(row).collect(),
+    );
+    out
+}
+
+pub(super) fn status(status: &MirrorStatus) -> String {
+    let mut out = format!("mirror {} of {}: {}\n", status.name, status.source, status.state);
+    let _ = writeln!(
+        out,
+        "broker {}, lag {}, last point {}",
+        or_dash(status.broker),
+        or_dash(status.lag),
+        age(status.point_ms)
+    );
+    out.extend(status.problem.iter().map(|why| format!("problem: {why}\n")));
+    if !status.topics.is_empty() {
+        let rows = status
+            .topics
+            .iter()
+            .map(|it| vec![it.name.clone(), it.partitions.to_string(), or_dash(it.lag), it.gaps.to_string()]);
+        out.push('\n');
+        table(&mut out, &["TOPIC", "PARTITIONS", "LAG", "GAPS"], rows.collect());
+    }
+    for topic in &status.topics {
+        out.extend(topic.problem.iter().map(|why| format!("{}: {why}\n", topic.name)));
+        if topic.gaps > 0 {
+            let _ = writeln!(
+                out,
+                "{}: the source deleted records before they were copied; the broker's log has the offsets",
+                topic.name
+            );
+        }
+    }
+    out
+}
+
+pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
+    let mut out = format!("last consistent point: {}\n", age(plan.point_ms));
+    if options.latest {
+        out += "--latest keeps everything that was copied, so transactions may be partial, and records may be processed twice\n";
+    }
+    let rows =
+        plan.topics.iter().map(|it| vec![it.name.clone(), it.partitions.to_string(), it.removed.to_string()]);
+    table(&mut out, &["TOPIC", "PARTITIONS", "REMOVED"], rows.collect());
+    for topic in &plan.topics {
+        out.extend(topic.notes.iter().map(|note| format!("{}: {note}\n", topic.name)));
+    }
+    let removed: i64 = plan.topics.iter().map(|topic| topic.removed).sum();
+    let _ = writeln!(
+        out,
+        "{removed} copied records after the point are removed, and {} groups get the point's offsets",
+        plan.groups
+    );
+    if !plan.active_groups.is_empty() {
+        let effect = if options.skip_active_groups { "keep their offsets" } else { "prevent the failover" };
+        let _ = writeln!(out, "these groups have members here, and {effect}: {}", names(&plan.active_groups));
+    }
+    out
+}
+
+pub(super) fn fence_plan(fence: &Fence) -> String {
+    let means = if fence.is_acl {
+        "get an ACL that denies Write, which does not stop super users"
+    } else {
+        "become read-only"
+    };
+    let mut out = String::new();
+    if !fence.open.is_empty() {
+        let _ = writeln!(out, "at the source, these topics {means}: {}", names(&fence.open));
+    }
+    if !fence.fenced.is_empty() {
+        let _ = writeln!(out, "these topics are fenced already: {}", names(&fence.fenced));
+    }
+    if let Some((name, why)) = fence.impossible.first_key_value() {
+        let _ = writeln!(
+            out,
+            "these topics cannot be fenced: {} ({name}: {why})",
+            names(fence.impossible.keys())
+        );
+        out += "stop their producers yourself; the source must stay unchanged for several seconds, and is checked again afterwards\n";
+    }
+    out + "the topics are released once the mirror has all records and offsets\n"
+}
+
+pub(super) fn failback(plan: &FailbackPlan) -> String {
+    let mut rows = Vec::new();
+    for topic in &plan.topics {
+        for tail in &topic.tails {
+            let numbers = [tail.partition.into(), tail.from, tail.to - 1, tail.to - tail.from];
+            rows.push([topic.name.clone()].into_iter().chain(numbers.iter().map(i64::to_string)).collect());
+        }
+    }
+    let mut out = String::new();
+    if rows.is_empty() {
+        out += "this cluster has no unmirrored tail\n";
+    } else {
+        out += "the unmirrored tail, which is saved and then removed from this cluster:\n";
+        table(&mut out, &["TOPIC", "PARTITION", "FIRST", "LAST", "RECORDS"], rows);
+    }
+    out.extend(
+        plan.topics.iter().filter_map(|topic| Some(format!("{} {}\n", topic.name, topic.note.as_ref()?))),
+    );
+    if !plan.groups.is_empty() {
+        let _ = writeln!(out, "the offsets of these groups are lowered: {}", names(&plan.groups));
+    }
+    if !plan.active_groups.is_empty() {
+        let _ =
+            writeln!(out, "the consumers of these groups must stop first: {}", names(&plan.active_groups));
+    }
+    out
+}

@@ -1,0 +1,152 @@
+//! The commands that change which cluster is writable.
+
+use std::path::Path;
+
+use ottla_admin::mirrors::{NewMirror, ReleaseOptions};
+use ottla_cli::stdio::without_controls;
+use ottla_client::Cluster;
+use serde_json::json;
+
+use super::{Context, Switch, seconds, show, source};
+
+pub(super) const ADD_YES: &str = "nothing was changed\n    next: add --yes";
+const HAS_BEGUN: &str = "the release has begun already, at the point that was recorded then";
+
+fn progress(step: &str) {
+    eprintln!("{}", without_controls(step));
+}
+
+impl Context {
+    pub(super) async fn failover(
+        &self,
+        switch: &Switch,
+        skip_active_groups: bool,
+        latest: bool,
+    ) -> Result<(), String> {
+        let (name, mut options) = (&switch.name, ReleaseOptions::default());
+        (options.skip_active_groups, options.latest) = (skip_active_groups, latest);
+        let plan = self.admin.plan_failover(name, options).await?;
+        self.say(&plan.as_ref().map_or(HAS_BEGUN.to_owned(), |plan| show::failover(plan, options)));
+        if !switch.yes {
+            self.print(&json!({ "mirror": name, "plan": plan }), ADD_YES);
+            return Ok(());
+        }
+        plan.iter().try_for_each(|plan| plan.check_groups(options))?;
+        let topics = self.admin.failover(name, options, seconds(switch.timeout), &mut progress).await?;
+        let text = format!(
+            "{} topics are writable, and the mirror {name} has stopped. Nothing stops the old source's producers\n    next: move \
+             the clients to {}; once the old source is back, ottla mirror failback makes it follow this cluster",
+            topics.len(),
+            self.bootstrap
+        );
+        self.print(&json!({ "mirror": name, "plan": plan, "released": topics }), &text);
+        Ok(())
+    }
+
+    pub(super) async fn promote(
+        &self,
+        switch: &Switch,
+        (address, source): &(String, Cluster),
+        skip_active_groups: bool,
+    ) -> Result<(), String> {
+        let name = &switch.name;
+        let fence = self.admin.describe_fence(name, source).await?;
+        self.say(&show::fence_plan(&fence));
+        if !switch.yes {
+            let status = self.admin.describe_mirror(name).await?;
+            self.print(
+                &json!({ "mirror": name, "fence": fence, "status": status }),
+                &format!("\n{}{ADD_YES}", show::status(&status)),
+            );
+            return Ok(());
+        }
+        let undo = format!("ottla mirror unfence {name} -b {} --source {address} --yes", self.bootstrap);
+        let done = match self
+            .admin
+            .promote(name, source, skip_active_groups, seconds(switch.timeout), &mut progress)
+            .await
+        {
+            Ok(done) => done,
+            Err(error) => {
+                return Err(match self.admin.describe_fence(name, source).await {
+                    Ok(fence) if fence.fenced.is_empty() => {
+                        format!("{error}\nnothing is fenced at the source")
+                    }
+                    Ok(fence) => format!(
+                        "{error}\nthese topics remain fenced at the source: {}\n    next: run the command again, or give up with {undo}",
+                        show::names(&fence.fenced)
+                    ),
+                    Err(_) => format!(
+                        "{error}\ntopics may remain fenced at the source\n    next: run the command again, or give up with {undo}"
+                    ),
+                });
+            }
+        };
+        let mut text =
+            format!("{} topics are writable, and the mirror {name} has stopped\n", done.topics.len());
+        if !done.fence.fenced.is_empty() {
+            text +=
+                &format!("these topics remain fenced at the source: {}\n", show::names(&done.fence.fenced));
+        }
+        self.print(&done, &format!("{text}    next: move the clients to {}", self.bootstrap));
+        if done.missed.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "the source has records that were not copied, in {}\n    next: stop its producers, and copy those records by hand; ottla \
+             mirror failback saves them if the source is Ottla",
+            show::names(&done.missed)
+        ))
+    }
+
+    pub(super) async fn unfence(&self, name: &str, source: &Cluster, yes: bool) -> Result<(), String> {
+        if self.admin.describe_mirror(name).await.is_ok_and(|status| status.state == "stopped") {
+            eprintln!(
+                "warning: the mirror {name} has stopped, so both clusters will accept records for the same topics"
+            );
+        }
+        let topics = self.admin.unfence(name, source, !yes).await?;
+        let text = match (topics.is_empty(), yes) {
+            (true, _) => "nothing is fenced at the source".to_owned(),
+            (false, true) => {
+                format!("these topics are writable at the source again: {}", show::names(&topics))
+            }
+            (false, false) => format!(
+                "these topics would be writable at the source again: {}\n{ADD_YES}",
+                show::names(&topics)
+            ),
+        };
+        self.print(&json!({ "mirror": name, "unfenced": yes, "topics": topics }), &text);
+        Ok(())
+    }
+
+    pub(super) async fn failback(
+        &self,
+        switch: &Switch,
+        reverse: NewMirror,
+        dir: Option<&Path>,
+    ) -> Result<(), String> {
+        let (name, address) = (&switch.name, reverse.source.clone());
+        let primary = source::connect(&address, &reverse.properties).await?;
+        let failback = self.admin.failback(name, &primary, reverse).await?;
+        let Some(dir) = dir.filter(|_| switch.yes) else {
+            let plan = failback.plan().await?;
+            self.print(&plan, &format!("{}{ADD_YES} and --save-tail DIR", show::failback(&plan)));
+            return Ok(());
+        };
+        let done = failback.run(dir, seconds(switch.timeout), &mut progress).await?;
+        let mut text = show::failback(&done);
+        if let Some(file) = done.saved.first() {
+            text += &format!(
+                "to read a saved tail: ottla kafka-dump-log --print-data-log --files {}\n",
+                file.display()
+            );
+        }
+        text += &format!(
+            "the mirror {name} now copies {address} to this cluster\n    next: to switch back, ottla mirror promote {name} -b {}",
+            self.bootstrap
+        );
+        self.print(&done, &text);
+        Ok(())
+    }
+}
