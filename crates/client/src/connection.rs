@@ -282,12 +282,27 @@ impl Connection {
         body: Bytes,
         within: Duration,
     ) -> Result<Bytes, CallError> {
+        self.call_vectored(api, version, vec![body], within).await
+    }
+
+    /// Like [`Connection::call_raw`], for a body in several buffers, which are not copied.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn call_vectored(
+        &self,
+        api: ApiKey,
+        version: i16,
+        body: Vec<Bytes>,
+        within: Duration,
+    ) -> Result<Bytes, CallError> {
         self.0.versions.common(api, version, version)?;
         let mut head = self.head(api, version)?;
-        let size = head.bytes.len() - LENGTH_BYTES + body.len();
+        let size = head.bytes.len() - LENGTH_BYTES + body.iter().map(Bytes::len).sum::<usize>();
         self.check_size(size)?;
         head.bytes[..LENGTH_BYTES].copy_from_slice(&(size as i32).to_be_bytes());
-        let pieces = [Bytes::from(head.bytes), body].into_iter().filter(|piece| !piece.is_empty()).collect();
+        let pieces =
+            [Bytes::from(head.bytes)].into_iter().chain(body).filter(|piece| !piece.is_empty()).collect();
         let response = self.wait(head.correlation, pieces, within).await?;
         body_of(api, version, response)
     }

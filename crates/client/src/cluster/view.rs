@@ -164,6 +164,17 @@ impl Cluster {
         Ok(self.line(id).await?.connection)
     }
 
+    /// Makes one attempt to open a connection that is not shared. Use it for requests that the server delays, because later
+    /// requests on a connection wait behind them.
+    ///
+    /// # Errors
+    /// [`ClusterError::Connect`].
+    pub async fn dedicated_connection(&self, node: &Node) -> Result<Connection, ClusterError> {
+        let settings = &self.0.settings;
+        let opened = Connection::secured(&node.host, node.port, &settings.options, &settings.security).await;
+        opened.map_err(|why| ClusterError::Connect { node: Box::new(node.clone()), why })
+    }
+
     pub(super) async fn line(&self, id: i32) -> Result<NodeConnection, ClusterError> {
         let node = self.0.view.read().nodes.iter().find(|node| node.id == id && !node.fenced).cloned();
         let node = node.ok_or(ClusterError::UnknownNode(id))?;
