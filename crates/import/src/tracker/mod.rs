@@ -136,8 +136,7 @@ impl Tracker {
         if self.logs.remove(id).is_none() {
             return;
         }
-        self.surveys.clear();
-        self.reached = 0;
+        self.drop_surveys();
         if *id.topic == *OFFSETS_TOPIC {
             self.offsets.remove(&id.index);
         } else if *id.topic == *TRANSACTIONS_TOPIC {
@@ -270,6 +269,12 @@ impl Tracker {
         }
         self.surveys.truncate(MAX_SURVEYS - 1);
         self.surveys.push_back((survey, partitions));
+    }
+
+    /// Forgets the surveys that are waiting. Call it when a partition is added or gets a new leader, whose log may differ.
+    pub fn drop_surveys(&mut self) {
+        self.surveys.clear();
+        self.reached = 0;
     }
 
     /// Returns the number of surveys that wait for batches.
