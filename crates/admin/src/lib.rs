@@ -7,6 +7,7 @@ mod configs;
 mod error;
 mod groups;
 pub mod import;
+mod links;
 mod log_dirs;
 pub mod mirrors;
 pub mod moves;

@@ -1,35 +1,40 @@
 //! Reads a running cluster for a backup or a mirror: its batches, its topics, and consistent points.
 //!
 //! The source may be Ottla or Apache Kafka 3.3 and later. Nothing is written to it.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `state` | what is known of each partition, and the [`Tracker`](ottla_import::Tracker); the tasks share it |
+//! | `events` | the bounded queue in front of [`Capture::next`] |
+//! | `watcher` | the task that reads the source's metadata and settings |
+//! | `fetcher`, `session` | the tasks that fetch, two for each broker, and their fetch sessions |
+//! | `surveyor`, `readings`, `groups` | the task that reads the end offsets for points |
+
+mod events;
+mod fetcher;
+mod filter;
+mod groups;
+mod readings;
+mod session;
+mod shared;
+mod state;
+mod surveyor;
+mod watcher;
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::Cluster;
+use ottla_client::{Cluster, TaskSet};
 use ottla_import::{PartitionId, Point, Position};
 use uuid::Uuid;
 
-use crate::Result;
-
-/// Selects topics by name. The coordinators' topics and those of tiered storage and mirrors are never selected.
-#[derive(Debug, Clone, Default)]
-pub struct TopicFilter {
-    _private: (),
-}
-
-impl TopicFilter {
-    /// Selects the names that match one of the comma-separated Java regular expressions of `include` as a whole, and none of
-    /// `exclude`. Without `include`, it selects the names that do not begin with `__`.
-    pub fn new(include: Option<&str>, exclude: Option<&str>) -> Result<TopicFilter> {
-        todo!("{include:?} {exclude:?}")
-    }
-
-    /// Returns whether the topic is selected.
-    pub fn matches(&self, name: &str) -> bool {
-        todo!("{name}")
-    }
-}
+use crate::{Error, Result};
+pub use filter::TopicFilter;
+use shared::Shared;
+use state::State;
 
 /// The settings of a [`Capture`].
 #[derive(Debug, Clone)]
@@ -124,47 +129,72 @@ pub enum CaptureEvent {
     Point(Point),
 }
 
-/// Follows a source. It fetches only a bounded amount ahead of [`Capture::next`], and stops when it is dropped.
-#[derive(Debug)]
+/// Follows a source. It stops when it is dropped.
+///
+/// It fetches at most 32 MiB ahead of [`Capture::next`]. A broker always returns one whole batch, so larger batches than a
+/// broker's share of that amount exceed it.
 pub struct Capture {
-    _private: (),
+    shared: Arc<Shared>,
+    tasks: TaskSet<()>,
+}
+
+impl fmt::Debug for Capture {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Capture").finish_non_exhaustive()
+    }
 }
 
 impl Capture {
     /// Starts to follow the cluster, on the current runtime. A current-thread runtime is enough.
     pub fn start(cluster: &Cluster, options: CaptureOptions) -> Capture {
-        todo!("{cluster:?} {options:?}")
+        let shared = Arc::new(Shared::new(cluster, State::new(&options)));
+        let mut tasks = TaskSet::default();
+        tasks.spawn(watcher::run(shared.clone(), options.topics));
+        tasks.spawn(fetcher::run_all(shared.clone()));
+        tasks.spawn(surveyor::run(shared.clone(), options.point_interval));
+        Capture { shared, tasks }
     }
 
     /// Returns the next event. It is cancel safe. Failures are retried for ever and show in [`Capture::obstacle`], apart from
-    /// those that need the operator, such as a denied authorization.
+    /// those that need the operator, such as a denied authorization. These are returned every few seconds while they last.
     pub async fn next(&mut self) -> Result<CaptureEvent> {
-        todo!()
+        // The fetchers must run while the caller drains a long queue.
+        tokio::task::coop::consume_budget().await;
+        let event = tokio::select! {
+            biased;
+            event = self.shared.take(|state| state.events.pop()) => event,
+            ended = self.tasks.join_next() => match ended {
+                Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                _ => Err(Error::failed("failed to read the source: the runtime has shut down".to_owned())),
+            },
+        };
+        self.shared.wake();
+        event
     }
 
     /// Reads a partition after an earlier copy, or from its log start offset. No later event has anything that was read for it
-    /// before this call.
+    /// before this call. It applies to the topics of the last `Topics` event, and does nothing for another partition.
     pub fn seek(&mut self, partition: &PartitionId, resume: Option<Resume>) {
-        todo!("{partition} {resume:?}")
+        self.shared.update(|state| state.seek(partition, resume));
     }
 
     /// Stops reading a topic, and leaves it out of the points, until one of its partitions gets a seek.
     pub fn ignore(&mut self, topic: &str) {
-        todo!("{topic}")
+        self.shared.update(|state| state.ignore(topic));
     }
 
     /// Changes the throttle.
     pub fn set_throttle(&mut self, bytes_per_second: Option<u64>) {
-        todo!("{bytes_per_second:?}")
+        self.shared.update(|state| state.set_throttle(bytes_per_second));
     }
 
     /// Returns the partition's latest known high watermark at the source.
     pub fn source_end(&self, partition: &PartitionId) -> Option<i64> {
-        todo!("{partition}")
+        self.shared.read(|state| state.source_end(partition))
     }
 
     /// Returns why there is no new point, if the last attempt has failed. It has no secrets.
     pub fn obstacle(&self) -> Option<String> {
-        todo!()
+        self.shared.read(State::obstacle)
     }
 }

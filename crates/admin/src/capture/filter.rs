@@ -1,0 +1,85 @@
+//! The selection of topics by name.
+
+use ottla_import::tracker::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_pattern::JavaPattern;
+
+use crate::{Error, Result};
+
+/// Topics whose records have a meaning only in their own cluster.
+const NEVER: [&str; 5] =
+    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state", "__remote_log_metadata", "__cluster_metadata"];
+const MIRROR_PREFIX: &str = "__ottla_mirror.";
+
+/// Selects topics by name. The coordinators' topics and those of tiered storage and mirrors are never selected.
+#[derive(Debug, Clone, Default)]
+pub struct TopicFilter {
+    include: Option<Vec<JavaPattern>>,
+    exclude: Vec<JavaPattern>,
+}
+
+impl TopicFilter {
+    /// Selects the names that match one of the comma-separated Java regular expressions of `include` as a whole, and none of
+    /// `exclude`. Without `include`, it selects the names that do not begin with `__`.
+    pub fn new(include: Option<&str>, exclude: Option<&str>) -> Result<TopicFilter> {
+        let include = include.map(compile).transpose()?;
+        if include.as_ref().is_some_and(Vec::is_empty) {
+            return Err(Error::failed("the topic pattern is empty: omit it to select all topics".to_owned()));
+        }
+        Ok(TopicFilter { include, exclude: compile(exclude.unwrap_or_default())? })
+    }
+
+    /// Returns whether the topic is selected. A pattern that exceeds its cost limit for the name counts as a match.
+    pub fn matches(&self, name: &str) -> bool {
+        let any = |patterns: &[JavaPattern]| patterns.iter().any(|it| it.matches(name).unwrap_or(true));
+        !NEVER.contains(&name)
+            && !name.starts_with(MIRROR_PREFIX)
+            && self.include.as_deref().map_or(!name.starts_with("__"), any)
+            && !any(&self.exclude)
+    }
+}
+
+/// A comma inside brackets, as in `a{1,3}`, belongs to its pattern.
+fn compile(list: &str) -> Result<Vec<JavaPattern>> {
+    let (mut depth, mut is_escaped) = (0_usize, false);
+    let patterns = list.split(|letter| {
+        if std::mem::take(&mut is_escaped) {
+            return false;
+        }
+        match letter {
+            '\\' => is_escaped = true,
+            '(' | '[' | '{' => depth += 1,
+            ')' | ']' | '}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        letter == ',' && depth == 0
+    });
+    let compile = |pattern: &str| {
+        JavaPattern::new(pattern)
+            .map_err(|why| Error::failed(format!("invalid topic pattern {pattern}: {why}")))
+    };
+    patterns.map(str::trim).filter(|pattern| !pattern.is_empty()).map(compile).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(include: Option<&str>, exclude: Option<&str>) -> Vec<&'static str> {
+        let filter = TopicFilter::new(include, exclude).unwrap();
+        let names = ["a", "aa", "aaa", "b", "_schemas", "__own", OFFSETS_TOPIC, "__ottla_mirror.dr"];
+        names.into_iter().filter(|name| filter.matches(name)).collect()
+    }
+
+    #[test]
+    fn patterns_match_whole_names() {
+        assert_eq!(selected(None, None), ["a", "aa", "aaa", "b", "_schemas"]);
+        assert_eq!(selected(Some("a{1,2}, b"), None), ["a", "aa", "b"]);
+        assert_eq!(selected(Some(".*"), Some("a+,b")), ["_schemas", "__own"]);
+    }
+
+    #[test]
+    fn an_empty_or_malformed_pattern_is_rejected() {
+        assert!(TopicFilter::new(Some(" ,"), None).is_err());
+        assert!(TopicFilter::new(None, Some("a,(b")).is_err());
+    }
+}

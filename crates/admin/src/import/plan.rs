@@ -1,0 +1,113 @@
+//! Adapts a source's topic to what the destination can have.
+
+use std::collections::BTreeMap;
+
+use ottla_config::Key;
+use ottla_config::key::Check;
+use ottla_config::keys::topic_key;
+use ottla_import::STATE_KEY;
+
+use super::TopicPlan;
+use crate::capture::SourceTopic;
+
+/// Returns whether a setting describes a topic's place in one cluster, and is neither copied nor removed.
+pub(super) fn is_local(key: &str) -> bool {
+    key.ends_with(".replication.throttled.replicas")
+        || key.starts_with(STATE_KEY)
+        || key.starts_with("ottla.mirror.")
+}
+
+/// Returns the valid value that is closest to an invalid one.
+fn nearest(key: &Key, value: &str) -> Option<String> {
+    let number = || value.trim().parse::<f64>().ok();
+    let nearest = match key.check {
+        Check::AtLeast(low) => number()?.max(low).to_string(),
+        Check::Between(low, high) => number()?.clamp(low, high).to_string(),
+        // Without an unknown `cleanup.policy`, the list may be empty and keep everything. The default would delete records.
+        Check::Entries { of, .. } => {
+            let is_listed = |word: &&str| value.split(',').any(|it| it.trim().eq_ignore_ascii_case(word));
+            of.iter().copied().filter(is_listed).collect::<Vec<_>>().join(",")
+        }
+        _ => return None,
+    };
+    key.parse(&nearest).is_ok().then_some(nearest)
+}
+
+pub(super) fn plan(topic: &SourceTopic, brokers: usize, has_tier: bool) -> TopicPlan {
+    let replication_factor = topic.replication_factor.min(brokers.try_into().unwrap_or(i16::MAX)).max(1);
+    let (mut configs, mut notes) = (BTreeMap::new(), Vec::new());
+    if replication_factor < topic.replication_factor {
+        let from = topic.replication_factor;
+        notes.push(format!(
+            "The replication factor is {replication_factor} instead of {from}: there are no more brokers."
+        ));
+    }
+    let is_compacted = topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    for (name, value) in &topic.configs {
+        let is_of_tier = name.starts_with("remote.") || name.starts_with("local.retention.");
+        let adapted = match topic_key(name) {
+            _ if is_local(name) => Err("it applies only to the source"),
+            None => Err("Ottla does not have this setting"),
+            Some(_) if is_of_tier && !has_tier => Err("the destination has no tiered storage"),
+            Some(_) if is_of_tier && is_compacted => Err("a compacted topic cannot be tiered"),
+            Some(_)
+                if name == "min.insync.replicas"
+                    && value.parse().is_ok_and(|it: i64| it > replication_factor.into()) =>
+            {
+                Ok((replication_factor.to_string(), "there are no more replicas"))
+            }
+            Some(key) if key.parse(value).is_ok() => Ok((value.clone(), "")),
+            Some(key) => nearest(key, value)
+                .map(|it| (it, "Ottla does not accept that value"))
+                .ok_or("Ottla does not accept its value"),
+        };
+        match adapted {
+            Ok((adapted, why)) => {
+                if adapted != *value {
+                    let shown = if adapted.is_empty() { "empty" } else { &adapted };
+                    notes.push(format!("{name} is {shown} instead of {value}: {why}."));
+                }
+                configs.insert(name.clone(), adapted);
+            }
+            Err(why) => notes.push(format!("{name} is left out: {why}.")),
+        }
+    }
+    TopicPlan { source_topic_id: topic.id, partitions: topic.partitions, replication_factor, configs, notes }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the settings of a topic with three replicas, in a cluster with two brokers.
+    fn planned(configs: &str, has_tier: bool) -> String {
+        let pairs = configs.split(' ').filter_map(|pair| pair.split_once('='));
+        let configs: BTreeMap<_, _> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let plan = plan(
+            &SourceTopic { replication_factor: 3, configs: configs.clone(), ..Default::default() },
+            2,
+            has_tier,
+        );
+        let changed = configs.iter().filter(|(key, value)| plan.configs.get(*key) != Some(value));
+        assert_eq!((plan.replication_factor, plan.notes.len()), (2, 1 + changed.count()));
+        plan.configs.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn settings_that_the_destination_cannot_have_are_left_out() {
+        let foreign = "confluent.tier.enable=true message.format.version=2.8 leader.replication.throttled.replicas=* \
+                       ottla.mirror.source=a:1 ottla.import=x compression.type=brotli retention.ms=5";
+        assert_eq!(planned(foreign, true), "retention.ms=5");
+        let tiered = "local.retention.ms=5 remote.storage.enable=true";
+        assert_eq!(planned(tiered, true), tiered);
+        assert_eq!(planned(tiered, false), "");
+    }
+
+    #[test]
+    fn adapted_values_keep_at_least_as_much() {
+        assert_eq!(
+            planned("cleanup.policy=none min.insync.replicas=3 retention.ms=-7 segment.bytes=1000", true),
+            "cleanup.policy= min.insync.replicas=2 retention.ms=-1 segment.bytes=1048576"
+        );
+    }
+}
