@@ -119,6 +119,11 @@ impl ConfigError {
         ConfigError { key: key.into(), reason: reason.to_string() }
     }
 
+    /// Returns the error with another name for a key.
+    pub(crate) fn renamed(self, key: &str, name: &str) -> ConfigError {
+        ConfigError { key: self.key.replace(key, name), reason: self.reason.replace(key, name) }
+    }
+
     /// Returns the full name of the key.
     pub fn key(&self) -> &str {
         &self.key

@@ -17,7 +17,7 @@ use crate::format::custom::Field;
 use crate::format::keys::is_valid_key;
 use crate::{ConfigError, Error, Store};
 
-const URL_KEY: &str = "ottla.tiered.url";
+pub(crate) const URL_KEY: &str = "ottla.tiered.url";
 const CACHE_KEY: &str = "ottla.tiered.cache.bytes";
 const CLASS_KEY: &str = "remote.log.storage.manager.class.name";
 const PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";

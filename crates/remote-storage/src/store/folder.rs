@@ -208,7 +208,7 @@ fn list_folder(
     Ok(())
 }
 
-fn convert(error: io::Error) -> Error {
+pub(crate) fn convert(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::NotFound => Error::new(ErrorKind::NotFound, "the object does not exist"),
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
@@ -255,7 +255,7 @@ fn create(path: &Path) -> io::Result<File> {
     file.ok_or_else(|| io::Error::other("its folder was removed concurrently"))
 }
 
-fn create_dirs(folder: &Path) -> io::Result<()> {
+pub(crate) fn create_dirs(folder: &Path) -> io::Result<()> {
     let missing: Vec<_> = folder.ancestors().take_while(|folder| !folder.is_dir()).collect();
     fs::create_dir_all(folder)?;
     missing.into_iter().try_for_each(sync_parent)
