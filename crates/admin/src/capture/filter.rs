@@ -15,6 +15,7 @@ const MIRROR_PREFIX: &str = "__ottla_mirror.";
 pub struct TopicFilter {
     include: Option<Vec<JavaPattern>>,
     exclude: Vec<JavaPattern>,
+    always: Option<String>,
 }
 
 impl TopicFilter {
@@ -25,7 +26,13 @@ impl TopicFilter {
         if include.as_ref().is_some_and(Vec::is_empty) {
             return Err(Error::failed("the topic pattern is empty: omit it to select all topics".to_owned()));
         }
-        Ok(TopicFilter { include, exclude: compile(exclude.unwrap_or_default())? })
+        Ok(TopicFilter { include, exclude: compile(exclude.unwrap_or_default())?, always: None })
+    }
+
+    /// Selects this topic too, whatever the patterns say.
+    #[must_use]
+    pub fn with_topic(self, name: &str) -> TopicFilter {
+        TopicFilter { always: Some(name.to_owned()), ..self }
     }
 
     /// Returns whether the topic is selected. A pattern that exceeds its cost limit for the name counts as a match.
@@ -33,8 +40,8 @@ impl TopicFilter {
         let any = |patterns: &[JavaPattern]| patterns.iter().any(|it| it.matches(name).unwrap_or(true));
         !NEVER.contains(&name)
             && !name.starts_with(MIRROR_PREFIX)
-            && self.include.as_deref().map_or(!name.starts_with("__"), any)
-            && !any(&self.exclude)
+            && (self.always.as_deref() == Some(name)
+                || self.include.as_deref().map_or(!name.starts_with("__"), any) && !any(&self.exclude))
     }
 }
 
@@ -75,6 +82,7 @@ mod tests {
         assert_eq!(selected(None, None), ["a", "aa", "aaa", "b", "_schemas"]);
         assert_eq!(selected(Some("a{1,2}, b"), None), ["a", "aa", "b"]);
         assert_eq!(selected(Some(".*"), Some("a+,b")), ["_schemas", "__own"]);
+        assert!(TopicFilter::new(Some("a"), Some("_.*")).unwrap().with_topic("_schemas").matches("_schemas"));
     }
 
     #[test]

@@ -116,7 +116,7 @@ impl Admin {
     }
 
     /// Sends a request to `node`, or else to the coordinator of `group`.
-    async fn send_to_coordinator<R: Request<Response: ErrorCodes>>(
+    pub(crate) async fn send_to_coordinator<R: Request<Response: ErrorCodes>>(
         &self,
         node: Option<i32>,
         group: &str,
