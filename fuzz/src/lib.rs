@@ -17,6 +17,7 @@ mod snapshot;
 pub use frame::frame;
 pub use kerberos::{kerberos_files, kerberos_token};
 pub use log_files::log_files;
+pub use ottla_backup::fuzz as backup;
 pub use properties::properties;
 pub use records::records;
 pub use registry::registry;

@@ -40,6 +40,8 @@ usage: ottla COMMAND [ARGUMENTS]
   schema list | get | register | check | diff | delete
   rebalance --plan | --execute                      balance replicas and leaders across the brokers
   node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
+  backup run | list | verify | prune                copy a cluster continuously to S3, GCS, Azure or a folder
+  restore --from URL [--at TIME] [--yes]            restore a backup, with the same offsets
   tier status | verify                              show local and remote data; check the objects of tiered storage
   mirror create | list | status | pause | resume    follow another cluster, with the same offsets
   mirror failover | promote | failback | delete     switch between a mirror and its source

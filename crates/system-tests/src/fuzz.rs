@@ -19,7 +19,7 @@ use crate::schema;
 use crate::tally::Tally;
 
 /// The targets and the longest input of each, in bytes.
-const TARGETS: [(&str, usize); 11] = [
+const TARGETS: [(&str, usize); 12] = [
     ("frame", 4096),
     ("records", 8192),
     ("log_files", 16384),
@@ -31,6 +31,7 @@ const TARGETS: [(&str, usize); 11] = [
     ("json_schema", 4096),
     ("protobuf", 4096),
     ("registry", 4096),
+    ("backup", 4096),
 ];
 
 /// Seconds for each target unless `--seconds` says otherwise.

@@ -126,6 +126,19 @@ const RULES: &[CrateRule] = &[
             "ottla-status",
         ]),
     ),
+    rule(
+        "ottla-backup",
+        4,
+        Some(&[
+            "ottla-admin",
+            "ottla-client",
+            "ottla-import",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-remote-storage",
+            "ottla-status",
+        ]),
+    ),
     rule("ottla-broker", 4, None),
     rule(
         "ottla-record-tools",
@@ -177,6 +190,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
         "tokio",
         &[
             "ottla-admin",
+            "ottla-backup",
             "ottla-client",
             "ottla-event-loop",
             "ottla-quota",
@@ -196,7 +210,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
     ("tracing-subscriber", &["ottla-server"]),
     ("mimalloc", &["ottla-server", "ottla-sim"]),
     ("object_store", &["ottla-remote-storage"]),
-    ("aws-lc-rs", &["ottla-security", "ottla-remote-storage", SYSTEM_TESTS]),
+    ("aws-lc-rs", &["ottla-backup", "ottla-security", "ottla-remote-storage", SYSTEM_TESTS]),
     ("rustls", &["ottla-security"]),
 ];
 

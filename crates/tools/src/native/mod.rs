@@ -3,6 +3,8 @@
 //! Unlike Kafka's tools, they have short names and `-o json`. The exit status is 0 on success, 1 on an error
 //! and 2 on a usage error. They are found only by their bare name; `kafka-NAME` always means Kafka's tool.
 
+#[cfg_attr(not(feature = "tiered-storage"), allow(dead_code))]
+mod backup;
 mod cat;
 pub mod config;
 mod debug;
@@ -37,6 +39,7 @@ use crate::Tool;
 #[must_use]
 pub fn find(name: &str) -> Option<Tool> {
     let tool: Tool = match name {
+        "backup" => |args| run("backup", args, backup::backup),
         "completion" => |args| run("completion", args, handbook::completion),
         "config" => |args| run("config", args, config::run),
         "consume" => |args| run("consume", args, cat::consume),
@@ -49,6 +52,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "node" => |args| run("node", args, node::run),
         "produce" => |args| run("produce", args, cat::produce),
         "rebalance" => |args| run("rebalance", args, rebalance::run),
+        "restore" => |args| run("restore", args, backup::restore),
         "schema" => |args| run("schema", args, schema::run),
         "status" => |args| run("status", args, status::status),
         "tier" => |args| run("tier", args, tier::run),

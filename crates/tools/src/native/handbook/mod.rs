@@ -25,7 +25,8 @@ use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 17] = [
+pub(crate) const OWN: [&str; 19] = [
+    "backup",
     "completion",
     "config",
     "consume",
@@ -39,6 +40,7 @@ pub(crate) const OWN: [&str; 17] = [
     "node",
     "produce",
     "rebalance",
+    "restore",
     "schema",
     "status",
     "tier",

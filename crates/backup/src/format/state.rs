@@ -1,0 +1,185 @@
+//! The state of a backup after a manifest: how far each partition is copied, and the last restore point.
+
+use std::collections::BTreeMap;
+
+use ottla_import::{GroupOffset, PartitionPoint};
+use serde::{Deserialize, Serialize};
+
+use super::names::DataId;
+
+/// A topic's name and a partition's index.
+pub(crate) type PartitionKey = (String, i32);
+
+/// Where a partition's batches are. Every piece of a data object belongs to one copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lineage {
+    pub topic_id: String,
+    pub copy: u64,
+    /// The copies from which this one has branched, oldest first, each with the offset up to which it applies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<(u64, i64)>,
+}
+
+/// The copy of a partition that is being continued.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Tail {
+    pub lineage: Lineage,
+    /// No later point needs an offset before this one.
+    pub start: i64,
+    pub end: i64,
+    /// The leader epoch of the last batch, and the end of the first batch that has it.
+    pub epoch: Option<(i32, i64)>,
+    /// The time at which the copy began, until it is in a point.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began_ms: Option<i64>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedTopic {
+    pub id: String,
+    pub partitions: i32,
+    pub replication_factor: i16,
+    pub configs: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedPartition {
+    pub lineage: Lineage,
+    pub point: PartitionPoint,
+}
+
+/// An ACL, with the protocol's codes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Acl {
+    pub resource_type: i8,
+    pub resource_name: String,
+    pub pattern_type: i8,
+    pub principal: String,
+    pub host: String,
+    pub operation: i8,
+    pub permission_type: i8,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Quota {
+    /// The names by entity type; `None` is the default entity.
+    pub entity: BTreeMap<String, Option<String>>,
+    pub values: BTreeMap<String, f64>,
+}
+
+/// `None` means that they could not be read, not that there were none.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Access {
+    pub acls: Option<Vec<Acl>>,
+    pub quotas: Option<Vec<Quota>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PointHead {
+    pub time_ms: i64,
+    pub next_producer_id: i64,
+    pub schemas_topic: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct SavedPoint {
+    /// `None` before the first point.
+    pub head: Option<PointHead>,
+    pub topics: BTreeMap<String, SavedTopic>,
+    pub partitions: BTreeMap<PartitionKey, SavedPartition>,
+    /// By group and topic.
+    pub offsets: BTreeMap<(String, String), BTreeMap<i32, GroupOffset>>,
+    pub access: Access,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Counters {
+    pub next_copy: u64,
+    pub gaps: u64,
+    pub last_data: Option<DataId>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct State {
+    pub counters: Counters,
+    pub tails: BTreeMap<PartitionKey, Tail>,
+    pub point: SavedPoint,
+}
+
+/// New values, and `None` for removed keys.
+pub(crate) type Edits<K, V> = Vec<(K, Option<V>)>;
+
+/// The difference between two states.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Changes {
+    pub counters: Counters,
+    pub tails: Edits<PartitionKey, Tail>,
+    /// `None` if the point has not changed.
+    pub point: Option<PointChanges>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PointChanges {
+    pub head: PointHead,
+    pub topics: Edits<String, SavedTopic>,
+    pub partitions: Edits<PartitionKey, SavedPartition>,
+    pub offsets: Edits<(String, String), BTreeMap<i32, GroupOffset>>,
+    /// `None` if it has not changed.
+    pub access: Option<Access>,
+}
+
+fn edits<K: Ord + Clone, V: PartialEq + Clone>(old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> Edits<K, V> {
+    let removed = old.keys().filter(|key| !new.contains_key(key)).map(|key| (key.clone(), None));
+    let changed = new.iter().filter(|(key, value)| old.get(key) != Some(value));
+    removed.chain(changed.map(|(key, value)| (key.clone(), Some(value.clone())))).collect()
+}
+
+fn edit<K: Ord, V>(map: &mut BTreeMap<K, V>, edits: Edits<K, V>) {
+    for (key, value) in edits {
+        match value {
+            Some(value) => map.insert(key, value),
+            None => map.remove(&key),
+        };
+    }
+}
+
+impl SavedPoint {
+    pub(crate) fn time_ms(&self) -> Option<i64> {
+        self.head.as_ref().map(|head| head.time_ms)
+    }
+
+    pub(crate) fn since(&self, old: &SavedPoint) -> Option<PointChanges> {
+        Some(PointChanges {
+            head: self.head.clone()?,
+            topics: edits(&old.topics, &self.topics),
+            partitions: edits(&old.partitions, &self.partitions),
+            offsets: edits(&old.offsets, &self.offsets),
+            access: (self.access != old.access).then(|| self.access.clone()),
+        })
+    }
+}
+
+impl State {
+    /// Returns the difference from the empty state.
+    pub(crate) fn snapshot(&self) -> Changes {
+        Changes {
+            counters: self.counters,
+            tails: edits(&BTreeMap::new(), &self.tails),
+            point: self.point.since(&SavedPoint::default()),
+        }
+    }
+
+    pub(crate) fn apply(&mut self, changes: Changes) {
+        self.counters = changes.counters;
+        edit(&mut self.tails, changes.tails);
+        let Some(changes) = changes.point else { return };
+        let point = &mut self.point;
+        point.head = Some(changes.head);
+        edit(&mut point.topics, changes.topics);
+        edit(&mut point.partitions, changes.partitions);
+        edit(&mut point.offsets, changes.offsets);
+        if let Some(access) = changes.access {
+            point.access = access;
+        }
+    }
+}

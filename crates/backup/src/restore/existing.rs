@@ -1,0 +1,120 @@
+//! Topics that the destination has already: empty ones are taken over, and restored ones are recognised.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ottla_admin::import::{Destination, DestinationTopic};
+use ottla_client::{Cluster, TopicPartition};
+use ottla_import::command::{Command, Report, Request};
+use ottla_import::{EPOCH_JUMP, ImportState, PartitionId, PartitionPoint, Phase, TopicChange};
+use ottla_protocol::messages::OffsetForLeaderEpochRequest;
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+
+use crate::{Error, ErrorKind, Result};
+
+/// The time that the leaders get to learn that a topic is read-only.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns the leaders' reports, by partition index.
+pub(super) async fn inspect(
+    destination: &Destination,
+    owner: &str,
+    name: &str,
+    topic: &DestinationTopic,
+) -> Result<Vec<Report>> {
+    let request = Request::new(topic.id, owner, Command::Inspect);
+    let requests = (0..topic.partitions).map(|index| (PartitionId::new(name, index), request.clone()));
+    let reports = destination.ask_leaders(requests.collect()).await;
+    let reports = reports.map_err(Error::cluster(format_args!("inspect the topic {name}")))?;
+    if reports.len() != topic.partitions as usize {
+        return Err(Error::new(
+            ErrorKind::Cluster,
+            format_args!("failed to inspect every partition of {name}"),
+        ));
+    }
+    Ok(reports.into_values().collect())
+}
+
+pub(super) fn is_empty(reports: &[Report]) -> bool {
+    reports.iter().all(|report| report.end_offset == 0)
+}
+
+/// Returns whether an import has released the topic at exactly these offsets, and they are still there. Its own leader epochs
+/// begin where the copied batches end.
+pub(super) async fn is_released_at(
+    cluster: &Cluster,
+    name: &str,
+    reports: &[Report],
+    points: &[PartitionPoint],
+) -> Result<bool> {
+    let is_plausible = |(report, point): (&Report, &PartitionPoint)| {
+        report.leader_epoch >= 2 * EPOCH_JUMP
+            && report.log_start == point.log_start
+            && report.end_offset >= point.end_offset
+    };
+    if reports.len() < points.len() || !reports.iter().zip(points).all(is_plausible) {
+        return Ok(false);
+    }
+    let failed = || Error::cluster(format!("inspect the topic {name}"));
+    let partitions: Vec<_> = (0..points.len() as i32).map(|index| TopicPartition::new(name, index)).collect();
+    let mut by_leader: BTreeMap<i32, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
+    for (at, leader) in cluster.leaders(&partitions).await.map_err(failed())? {
+        let leader_epoch = reports[at.partition as usize].leader_epoch - 2 * EPOCH_JUMP;
+        let wanted =
+            OffsetForLeaderPartition { partition: at.partition, current_leader_epoch: -1, leader_epoch };
+        by_leader.entry(leader).or_default().push(wanted);
+    }
+    let mut ends = BTreeMap::new();
+    for (leader, partitions) in by_leader {
+        let topics = vec![OffsetForLeaderTopic { topic: name.to_owned(), partitions }];
+        let response = cluster.node(leader, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await;
+        let found = response.map_err(failed())?.topics.into_iter().flat_map(|topic| topic.partitions);
+        ends.extend(found.filter(|it| it.error_code == 0).map(|it| (it.partition, it.end_offset)));
+    }
+    // A partition without copied batches has no such boundary after its log start offset.
+    let matches = |(index, point): (i32, &PartitionPoint)| {
+        ends.get(&index).is_some_and(|end| (*end).max(point.log_start) == point.end_offset)
+    };
+    Ok((0..).zip(points).all(matches))
+}
+
+/// Makes an empty topic read-only and moves it to the phase `Copying`. If a record arrives first, it makes the topic an ordinary
+/// one again and returns false. It continues after a kill at any step.
+pub(super) async fn take_over(
+    destination: &Destination,
+    name: &str,
+    topic: &DestinationTopic,
+    copying: &ImportState,
+) -> Result<bool> {
+    let change = async |from: Option<Phase>, to: Option<Phase>, epoch_step| {
+        let [from, to] = [from, to].map(|phase| phase.map(|phase| copying.in_phase(phase)));
+        let mut change = TopicChange::new(topic.id, from, to);
+        change.epoch_step = epoch_step;
+        let changed = destination.change_topic(name, &change).await;
+        changed.map_err(Error::cluster(format!("take over the empty topic {name}")))
+    };
+    let phase = topic.state.as_ref().map(|state| state.phase);
+    if phase != Some(Phase::Frozen) {
+        // A leader that reports a higher epoch has seen the change, and rejects producers.
+        let before = inspect(destination, &copying.owner, name, topic).await?;
+        change(phase, Some(Phase::Truncating), 1).await?;
+        let start = Instant::now();
+        let reports = loop {
+            let reports = inspect(destination, &copying.owner, name, topic).await?;
+            if reports.iter().zip(&before).all(|(now, before)| now.leader_epoch > before.leader_epoch) {
+                break reports;
+            } else if start.elapsed() > FENCE_TIMEOUT {
+                let why = format!("the leaders of {name} have not made it read-only; run the restore again");
+                return Err(Error::new(ErrorKind::Cluster, why));
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        };
+        if is_empty(&reports) {
+            return change(Some(Phase::Truncating), Some(Phase::Copying), 0).await.map(|()| true);
+        }
+        change(Some(Phase::Truncating), Some(Phase::Frozen), 0).await?;
+    }
+    change(Some(Phase::Frozen), None, 0).await.map(|()| false)
+}

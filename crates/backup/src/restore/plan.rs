@@ -1,0 +1,365 @@
+//! Chooses the point and the topics of a restore, and finds every reason to refuse it before anything is changed.
+
+use std::collections::BTreeMap;
+
+use ottla_admin::capture::{SourceTopic, TopicFilter};
+use ottla_admin::import::{Destination, DestinationTopic};
+use ottla_base::clock::now_ms;
+use ottla_base::uuid_text;
+use ottla_client::Cluster;
+use ottla_import::{Phase, Point, TopicPoint};
+use serde::Serialize;
+
+use super::existing::{inspect, is_empty, is_released_at};
+use super::read::{Extent, measure};
+use super::{Restore, RestoreOptions, Target, retention};
+use crate::format::frame::digest;
+use crate::format::state::SavedPoint;
+use crate::{Backup, Error, Result, format_time};
+
+/// What a restore will do.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The ID of the cluster that was backed up.
+    pub source_cluster_id: String,
+    /// The time of the restore point, in RFC 3339.
+    pub time: String,
+    /// The same time in milliseconds since the Unix epoch.
+    pub time_ms: i64,
+    /// Whether it continues an earlier run.
+    pub resumes: bool,
+    /// The topics to restore.
+    pub topics: Vec<PlannedTopic>,
+    /// The topics that were restored to this point already.
+    pub restored_already: Vec<String>,
+    /// The groups whose offsets are set.
+    pub groups: Vec<String>,
+    /// The number of ACLs that are created.
+    pub acls: usize,
+    /// The number of entities whose quotas are set.
+    pub quotas: usize,
+    /// A sentence for everything that is left out.
+    pub left_out: Vec<String>,
+}
+
+/// One topic of a [`Plan`].
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct PlannedTopic {
+    /// Its name in the destination.
+    pub name: String,
+    /// Its name in the backup.
+    pub source_name: String,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The number of replicas.
+    pub replication_factor: i16,
+    /// The number of offsets in all partitions.
+    pub offsets: i64,
+    /// About the size of one replica of all partitions.
+    pub bytes: u64,
+    /// A sentence for each difference from the source.
+    pub changes: Vec<String>,
+}
+
+fn some_of(names: &[String]) -> String {
+    match names.split_at_checked(10) {
+        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
+/// Returns the owner without the point's number. Only a run with the same selection continues a restore.
+fn owner_prefix(backup: &Backup, options: &RestoreOptions) -> String {
+    let selection = serde_json::json!([backup.descriptor.id, options.at_ms, options.topics, options.renames]);
+    format!("restore.{}.", &digest(selection.to_string().as_bytes())[..16])
+}
+
+/// Returns the names in the backup by the names in the destination.
+pub(super) fn select(saved: &SavedPoint, options: &RestoreOptions) -> Result<BTreeMap<String, String>> {
+    let filter = options.topics.as_deref().map(|topics| TopicFilter::new(Some(topics), None)).transpose();
+    let filter = filter.map_err(Error::refused)?;
+    let mut chosen: Vec<&String> =
+        saved.topics.keys().filter(|name| filter.as_ref().is_none_or(|it| it.matches(name))).collect();
+    if chosen.is_empty() {
+        let what = if filter.is_some() { "no topic that matches --topics" } else { "no topic" };
+        return Err(Error::refused(format_args!(
+            "the restore point has {what}; see ottla backup list, and --at"
+        )));
+    }
+    let schemas = saved.head.as_ref().map(|head| &head.schemas_topic);
+    chosen.extend(schemas.filter(|name| saved.topics.contains_key(*name) && !chosen.contains(name)));
+    if let Some(old) = options.renames.keys().find(|old| !chosen.contains(old)) {
+        return Err(Error::refused(format_args!(
+            "cannot rename {old}: it is not among the topics to restore"
+        )));
+    }
+    let mut names = BTreeMap::new();
+    for old in chosen {
+        let new = options.renames.get(old).unwrap_or(old);
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if !(1..=249).contains(&new.len()) || !new.bytes().all(is_legal) || new == "." || new == ".." {
+            return Err(Error::refused(format_args!(
+                "cannot restore {old} as '{new}': that is not a topic name"
+            )));
+        } else if let Some(other) = names.insert(new.clone(), old.clone()) {
+            return Err(Error::refused(format_args!("both {other} and {old} would be restored as {new}")));
+        }
+    }
+    Ok(names)
+}
+
+impl Restore {
+    /// Plans a restore, or the rest of an interrupted one that had the same `at_ms`, `topics` and `renames`. It changes nothing.
+    pub async fn prepare(backup: &Backup, cluster: &Cluster, options: &RestoreOptions) -> Result<Restore> {
+        let destination = Destination::connect(cluster).await.map_err(Error::cluster("begin the restore"))?;
+        let existing = destination.topics().await.map_err(Error::cluster("describe the topics"))?;
+        let prefix = owner_prefix(backup, options);
+        let mut owners =
+            existing.values().filter_map(|topic| topic.state.as_ref()?.owner.strip_prefix(&prefix));
+        let resumed = owners.find_map(|number| number.parse::<u64>().ok());
+        let manifest = match resumed {
+            Some(number) if backup.manifests().contains(&number) => number,
+            Some(_) => {
+                return Err(Error::refused(
+                    "the point of the interrupted restore was pruned; delete its read-only topics, and restore again",
+                ));
+            }
+            None => backup.find(options.at_ms).await?.manifest,
+        };
+        let saved = backup.state_before(manifest + 1).await?.point;
+        let head = saved.head.clone().ok_or_else(|| Error::refused("the manifest has no restore point"))?;
+        let mut restore = Restore {
+            backup: backup.clone(),
+            cluster: cluster.clone(),
+            destination,
+            manifest,
+            owner: format!("{prefix}{manifest}"),
+            targets: BTreeMap::new(),
+            point: Point::default(),
+            plan: Plan {
+                source_cluster_id: backup.cluster_id().to_owned(),
+                time: format_time(head.time_ms),
+                time_ms: head.time_ms,
+                resumes: resumed.is_some(),
+                ..Plan::default()
+            },
+            saved,
+        };
+        (restore.point.time_ms, restore.point.next_producer_id) = (head.time_ms, head.next_producer_id);
+        restore.choose_topics(existing, options, &head.schemas_topic).await?;
+        restore.choose_groups(options).await?;
+        restore.choose_access(options)?;
+        restore.describe_topics().await?;
+        Ok(restore)
+    }
+
+    async fn choose_topics(
+        &mut self,
+        mut existing: BTreeMap<String, DestinationTopic>,
+        options: &RestoreOptions,
+        schemas_topic: &str,
+    ) -> Result<()> {
+        let brokers = self.cluster.nodes().len();
+        if options.replication_factor.is_some_and(|factor| factor < 1 || factor as usize > brokers) {
+            return Err(Error::refused(format_args!("the replication factor must be from 1 to {brokers}")));
+        }
+        let owned =
+            existing.values().filter_map(|topic| topic.state.as_ref().filter(|it| it.owner == self.owner));
+        let phase = owned.map(|state| state.phase).max();
+        let names = select(&self.saved, options)?;
+        let others = self.saved.topics.len() - names.len();
+        if others > 0 {
+            self.plan.left_out.push(format!("{others} topic(s) that do not match --topics"));
+        }
+        let mut refusals = Vec::new();
+        for (name, source_name) in names {
+            let (target, point) = self.target(source_name, existing.remove(&name), options)?;
+            let problem = match &target.existing {
+                Some(DestinationTopic { state: Some(state), .. }) if state.owner == self.owner => None,
+                Some(DestinationTopic { state: Some(state), .. }) => Some(format!(
+                    "is being written by {}, a mirror or a restore with another --at, --topics or --rename",
+                    state.owner
+                )),
+                Some(topic) => {
+                    let reports = inspect(&self.destination, &self.owner, &name, topic).await?;
+                    let was_copied = !is_empty(&reports) || phase == Some(Phase::Ready);
+                    let is_released =
+                        is_released_at(&self.cluster, &name, &reports, &point.partitions).await?;
+                    if is_released && (was_copied || phase.is_none()) {
+                        self.plan.restored_already.push(name);
+                        continue;
+                    } else if !is_empty(&reports) {
+                        Some("has records".to_owned())
+                    } else if topic.partitions > target.plan.partitions {
+                        Some(format!(
+                            "has {} partitions, and the backup {}",
+                            topic.partitions, target.plan.partitions
+                        ))
+                    } else {
+                        None
+                    }
+                }
+                None => None,
+            };
+            let is_copied = target.phase() >= Some(Phase::Copying);
+            match problem {
+                Some(problem) if name == schemas_topic && target.source_name == name => {
+                    self.plan.left_out.push(format!(
+                        "the schemas, because {name} {problem}; the restored records need their schemas under the same \
+                         IDs; --rename {name}=NAME restores them beside it"
+                    ));
+                }
+                // A release cannot take further topics, and must be completed whatever has happened to the others.
+                _ if phase > Some(Phase::Copying) && (!is_copied || problem.is_some()) => {
+                    let why =
+                        problem.unwrap_or("is missing or empty; restore it again afterwards".to_owned());
+                    self.plan.left_out.push(format!("the topic {name}, which {why}"));
+                }
+                Some(problem) => refusals.push(format!("the topic {name} {problem}")),
+                None => {
+                    self.point.topics.insert(name.clone(), point);
+                    self.targets.insert(name, target);
+                }
+            }
+        }
+        if !refusals.is_empty() {
+            return Err(Error::refused(format_args!(
+                "{}; nothing was changed\n    next: delete the topic, restore it beside itself with --rename OLD=NEW, or \
+                 leave it out with --topics",
+                some_of(&refusals)
+            )));
+        } else if self.targets.is_empty() && self.plan.restored_already.is_empty() {
+            return Err(Error::refused(format_args!(
+                "nothing to restore; left out: {}",
+                self.plan.left_out.join("; ")
+            )));
+        }
+        Ok(())
+    }
+
+    fn target(
+        &self,
+        source_name: String,
+        existing: Option<DestinationTopic>,
+        options: &RestoreOptions,
+    ) -> Result<(Target, TopicPoint)> {
+        let invalid =
+            || Error::new(crate::ErrorKind::Damaged, format!("the point's topic {source_name} is invalid"));
+        let saved = self.saved.topics.get(&source_name).ok_or_else(invalid)?;
+        let mut source = SourceTopic::default();
+        source.id = uuid_text::decode(&saved.id).map_err(|_| invalid())?;
+        source.replication_factor = options.replication_factor.unwrap_or(saved.replication_factor);
+        (source.partitions, source.configs) = (saved.partitions, saved.configs.clone());
+        let point = |index| Some(self.saved.partitions.get(&(source_name.clone(), index))?.point.clone());
+        let points = (0..saved.partitions).map(point).collect::<Option<Vec<_>>>().ok_or_else(invalid)?;
+        let point = TopicPoint::new(saved.id.clone(), points);
+        let plan = self.destination.plan(&source);
+        Ok((Target { source_name, plan, existing, extent: Extent::default() }, point))
+    }
+
+    async fn choose_groups(&mut self, options: &RestoreOptions) -> Result<()> {
+        if !options.offsets {
+            self.plan.left_out.push("the groups' offsets (--no-offsets)".to_owned());
+            return Ok(());
+        }
+        let names: BTreeMap<_, _> =
+            self.targets.iter().map(|(name, target)| (&target.source_name, name)).collect();
+        for ((group, topic), offsets) in std::mem::take(&mut self.saved.offsets) {
+            if let Some(name) = names.get(&topic) {
+                self.point.groups.entry(group).or_default().insert((*name).clone(), offsets);
+            }
+        }
+        // From the phase `Ready` on, the offsets are set.
+        if self.phase() < Some(Phase::Ready) {
+            let active = self.destination.active_groups(&self.point).await;
+            let active = active.map_err(Error::cluster("describe the groups"))?;
+            if !active.is_empty() && !options.skip_active_groups {
+                return Err(Error::refused(format_args!(
+                    "the offsets of these groups cannot be set, because they have members: {}; nothing was changed\n    \
+                     next: stop their consumers, or add --skip-active-groups",
+                    some_of(&active)
+                )));
+            }
+            for group in active {
+                self.point.groups.remove(&group);
+                self.plan.left_out.push(format!("the offsets of the group {group}, which has members"));
+            }
+        }
+        self.plan.groups = self.point.groups.keys().cloned().collect();
+        Ok(())
+    }
+
+    fn choose_access(&mut self, options: &RestoreOptions) -> Result<()> {
+        let (access, left_out) = (&mut self.saved.access, &mut self.plan.left_out);
+        match access.acls.as_ref().map(Vec::len) {
+            None if options.acls => {
+                return Err(Error::refused(
+                    "the backup could not read the ACLs at this point; choose another with --at, or remove --acls",
+                ));
+            }
+            None => left_out.push("the ACLs, which the backup could not read".to_owned()),
+            Some(count) if options.acls || count == 0 => self.plan.acls = count,
+            Some(count) => {
+                access.acls = None;
+                left_out
+                    .push(format!("{count} ACL(s), which may include revoked ones; --acls restores them"));
+            }
+        }
+        match access.quotas.as_ref().map(Vec::len) {
+            None => left_out.push("the quotas, which the backup could not read".to_owned()),
+            Some(count) if options.quotas || count == 0 => self.plan.quotas = count,
+            Some(count) => {
+                access.quotas = None;
+                left_out.push(format!("the quotas of {count} entities (--no-quotas)"));
+            }
+        }
+        left_out.push("SCRAM credentials and the state of share groups, which no backup has".to_owned());
+        Ok(())
+    }
+
+    async fn describe_topics(&mut self) -> Result<()> {
+        if self.targets.is_empty() {
+            return Ok(());
+        }
+        let extents = measure(&self.backup, self.manifest + 1, self.needed(|_| 0)).await;
+        let extents =
+            extents.map_err(|error| error.if_damage("run ottla backup verify, or try an earlier --at"))?;
+        let defaults = retention::defaults(&self.cluster).await;
+        for (name, target) in &mut self.targets {
+            let partitions =
+                extents.range((name.clone(), 0)..=(name.clone(), i32::MAX)).map(|(_, extent)| extent);
+            target.extent.bytes = partitions.clone().map(|extent| extent.bytes).max().unwrap_or_default();
+            target.extent.oldest_ms = partitions.clone().filter_map(|extent| extent.oldest_ms).min();
+            let mut changes = target.plan.notes.clone();
+            let mut effective = defaults.clone();
+            effective.extend(target.plan.configs.clone());
+            for (key, value) in retention::raised(&effective, target.extent, now_ms()) {
+                let old = &effective[key];
+                changes.push(format!(
+                    "{key} is raised from {old} to about {value}, or it would delete records soon"
+                ));
+            }
+            if target.existing.is_some() && target.phase().is_none() {
+                changes.push("the existing empty topic is used, with the backup's settings".to_owned());
+            }
+            let points = self.point.topics.get(name).into_iter().flat_map(|topic| &topic.partitions);
+            self.plan.topics.push(PlannedTopic {
+                name: name.clone(),
+                source_name: target.source_name.clone(),
+                partitions: target.plan.partitions,
+                replication_factor: target
+                    .existing
+                    .as_ref()
+                    .map_or(target.plan.replication_factor, |topic| topic.replication_factor),
+                offsets: points
+                    .map(|it| it.end_offset.saturating_sub(it.log_start))
+                    .fold(0, i64::saturating_add),
+                bytes: partitions.map(|extent| extent.bytes).sum(),
+                changes,
+            });
+        }
+        Ok(())
+    }
+}

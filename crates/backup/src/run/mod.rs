@@ -1,0 +1,259 @@
+//! A running backup: reads the source, uploads packs of batches, and lists them in manifests, all at the same time.
+
+pub(crate) mod monitor;
+mod recorder;
+pub(crate) mod source;
+pub(crate) mod writer;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
+use ottla_admin::Admin;
+use ottla_admin::capture::{CaptureEvent, TopicFilter};
+use ottla_base::clock::now_ms;
+use ottla_client::Cluster;
+use ottla_import::PartitionId;
+use ottla_remote_storage::Objects;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use crate::format::names::{DataId, Origin};
+use crate::task::{Task, finish};
+use crate::{Backup, Error, ErrorKind, Key, Result};
+use monitor::Monitor;
+use recorder::{Recorder, Update};
+use source::{ClusterSource, Source};
+use writer::{Writer, upload};
+
+const MAX_UPLOADS: usize = 4;
+/// The number of data objects at which uploads wait for a manifest.
+const MAX_UNLISTED_OBJECTS: usize = 256;
+/// The longest time between manifests. They renew the lease, and save the progress of a copy that has no point yet.
+const HEARTBEAT: Duration = Duration::from_millis(3_500);
+const TICK: Duration = Duration::from_millis(250);
+/// The time that the last uploads get after a stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// With `once`, the time without a stored batch after which the run gives up.
+const ONCE_PATIENCE: Duration = Duration::from_secs(300);
+
+/// The settings of [`run`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct RunOptions {
+    /// The topics to copy, as for [`TopicFilter::new`].
+    pub topics: Option<String>,
+    /// The topics to leave out.
+    pub exclude: Option<String>,
+    /// The topic of the schema registry, which is always copied.
+    pub schemas_topic: String,
+    /// Whether to stop at the first new restore point.
+    pub once: bool,
+    /// Whether to compress the batches that the producers have not compressed.
+    pub compress: bool,
+    /// The key, for an encrypted backup.
+    pub key: Option<Key>,
+    /// How long a process that writes no manifest keeps the backup.
+    pub(crate) lease: Duration,
+    pub(crate) checkpoint_interval: u64,
+}
+
+impl Default for RunOptions {
+    fn default() -> RunOptions {
+        RunOptions {
+            topics: None,
+            exclude: None,
+            schemas_topic: "_schemas".to_owned(),
+            once: false,
+            compress: true,
+            key: None,
+            lease: 2 * HEARTBEAT,
+            checkpoint_interval: 256,
+        }
+    }
+}
+
+/// Copies the cluster until `stop` completes. It continues an earlier backup of the same cluster, and waits out failures of the
+/// cluster and the store, apart from those that need the operator.
+pub async fn run(
+    cluster: &Cluster,
+    objects: &Objects,
+    options: &RunOptions,
+    monitor: &Arc<Monitor>,
+    stop: impl Future<Output = ()>,
+) -> Result<()> {
+    let topics = TopicFilter::new(options.topics.as_deref(), options.exclude.as_deref());
+    let topics = topics.map_err(Error::refused)?.with_topic(&options.schemas_topic);
+    let (cluster_id, mut stop) = (cluster.cluster_id(), pin!(stop));
+    let writer = tokio::select! {
+        writer = Writer::open(objects, &cluster_id, options, monitor.clone()) => writer?,
+        () = &mut stop => return Ok(()),
+    };
+    let verb = if writer.origin == Origin::Run(0) { "beginning" } else { "continuing" };
+    monitor.log(&format!("{verb} the backup of cluster {cluster_id} in {}", objects.location()));
+    let next_producer_id = writer.state.point.head.as_ref().map_or(0, |head| head.next_producer_id);
+    let source = ClusterSource::start(cluster, topics, next_producer_id, monitor);
+    let result = copy(writer, source, options, monitor, stop).await;
+    if result.is_ok() {
+        source::report(&Admin::new(cluster), monitor).await;
+    }
+    result
+}
+
+/// The updates on their way into the store.
+struct Pipeline {
+    backup: Backup,
+    monitor: Arc<Monitor>,
+    compress: bool,
+    next_data: DataId,
+    uploads: FuturesOrdered<Task<Result<Update>>>,
+    /// The updates whose data objects are stored.
+    ready: Update,
+    /// The writer is in one of these two.
+    idle: Option<Writer>,
+    writing: Option<Task<Result<Writer>>>,
+    written_at: Instant,
+    uploaded_at: Instant,
+}
+
+impl Pipeline {
+    fn push(&mut self, recorder: &mut Recorder) {
+        let (mut update, pack) = recorder.take();
+        let (backup, monitor, id) = (self.backup.clone(), self.monitor.clone(), self.next_data);
+        let compress = self.compress;
+        self.next_data.sequence += u64::from(!pack.is_empty());
+        self.uploads.push_back(Task::spawn(async move {
+            if !pack.is_empty() {
+                update.data.push(upload(backup, monitor, id, pack, compress).await?);
+            }
+            Ok(update)
+        }));
+    }
+
+    fn needs_manifest(&self) -> bool {
+        self.ready.point.is_some() || self.ready.data.len() >= MAX_UNLISTED_OBJECTS
+    }
+
+    /// Starts a manifest if one is due, and waits for the end of an upload or a manifest. It is cancel safe.
+    async fn advance(&mut self) -> Result<()> {
+        if (self.needs_manifest() || self.written_at.elapsed() >= HEARTBEAT)
+            && let Some(mut writer) = self.idle.take()
+        {
+            let update = std::mem::take(&mut self.ready);
+            self.written_at = Instant::now();
+            self.writing =
+                Some(Task::spawn(async move { writer.commit(update, false).await.map(|()| writer) }));
+        }
+        let has_space = !self.needs_manifest();
+        tokio::select! {
+            writer = finish(&mut self.writing) => self.idle = Some(writer?),
+            Some(update) = self.uploads.next(), if has_space => {
+                let update = update?;
+                if !update.data.is_empty() {
+                    self.uploaded_at = Instant::now();
+                }
+                self.ready.extend(update);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the rest, and gives up the lease.
+    async fn close(mut self) -> Result<()> {
+        loop {
+            match self.idle.take_if(|_| self.uploads.is_empty()) {
+                Some(mut writer) => return writer.commit(self.ready, true).await,
+                None => self.advance().await?,
+            }
+        }
+    }
+}
+
+pub(crate) async fn copy(
+    writer: Writer,
+    mut source: impl Source,
+    options: &RunOptions,
+    monitor: &Arc<Monitor>,
+    stop: impl Future<Output = ()>,
+) -> Result<()> {
+    let mut recorder = Recorder::new(&writer.state, &options.schemas_topic);
+    let mut pipeline = Pipeline {
+        backup: writer.backup.clone(),
+        monitor: monitor.clone(),
+        compress: options.compress,
+        next_data: DataId { origin: writer.origin, sequence: 0 },
+        uploads: FuturesOrdered::new(),
+        ready: Update::default(),
+        idle: Some(writer),
+        writing: None,
+        written_at: Instant::now(),
+        uploaded_at: Instant::now(),
+    };
+    let (mut stop, mut ticks) = (pin!(stop), interval(TICK));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut taken_at, mut observed_at) = (Instant::now(), Instant::now());
+    let result = loop {
+        let has_space = pipeline.uploads.len() < MAX_UPLOADS;
+        if has_space && taken_at.elapsed() >= HEARTBEAT {
+            pipeline.push(&mut recorder);
+            taken_at = Instant::now();
+            continue;
+        }
+        tokio::select! {
+            biased;
+            () = &mut stop => break Ok(()),
+            result = pipeline.advance() => {
+                result?;
+                if options.once && monitor.has_own_point() {
+                    break Ok(());
+                }
+            }
+            _ = ticks.tick() => {
+                if observed_at.elapsed() >= 4 * TICK {
+                    observed_at = Instant::now();
+                    observe(&recorder, &source, monitor);
+                }
+                if options.once && pipeline.uploaded_at.elapsed() > ONCE_PATIENCE {
+                    let why = monitor.status().problem.unwrap_or("the source has yielded none".to_owned());
+                    break Err(Error::new(ErrorKind::Cluster, format_args!("failed to reach a restore point: {why}")));
+                }
+            }
+            event = source.next(), if has_space => {
+                let event = match event {
+                    Ok(event) => event,
+                    Err(error) => break Err(error),
+                };
+                if matches!(event, CaptureEvent::Point(_)) {
+                    recorder.access = source.access();
+                }
+                // After an error here, the recorder's pack is incomplete and must not be stored.
+                let effects = recorder.handle(event, now_ms())?;
+                effects.seeks.iter().for_each(|(partition, resume)| source.seek(partition, *resume));
+                effects.warning.inspect(|warning| monitor.log(warning));
+                if recorder.is_due() {
+                    pipeline.push(&mut recorder);
+                    taken_at = Instant::now();
+                }
+            }
+        }
+    };
+    drop(source);
+    pipeline.push(&mut recorder);
+    match timeout(STOP_TIMEOUT, pipeline.close()).await {
+        Ok(closed) => result.and(closed),
+        Err(_) => {
+            monitor.log(
+                "the store has not taken the last objects in time; the next run copies their records again",
+            );
+            result
+        }
+    }
+}
+
+fn observe(recorder: &Recorder, source: &impl Source, monitor: &Monitor) {
+    let lags = recorder.tails().iter().filter_map(|((topic, index), tail)| {
+        Some(source.end(&PartitionId::new(topic.as_str(), *index))?.saturating_sub(tail.end).max(0))
+    });
+    monitor.source_is(lags.fold(0, i64::saturating_add), source.obstacle().or(recorder.obstacle.clone()));
+}

@@ -1,0 +1,186 @@
+//! The log, the status and the metrics of a running backup.
+
+use std::convert::Infallible;
+use std::fmt::{self, Write as _};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http_body_util::Full;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use ottla_base::clock::now_ms;
+use ottla_status::recovery::BackupStatus;
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+
+use crate::format::state::State;
+use crate::{Error, Result, format_time};
+
+/// A point that is older than this is a problem, if there is a reason for it.
+const LATE_MS: i64 = 10_000;
+/// The time between log lines about the same subject.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_CONNECTIONS: usize = 16;
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Observes one call of [`run`](crate::run).
+pub struct Monitor {
+    name: String,
+    started_ms: i64,
+    log: Box<dyn Fn(&str) + Send + Sync>,
+    observed: Mutex<Observed>,
+}
+
+#[derive(Default)]
+struct Observed {
+    point_ms: Option<i64>,
+    /// Whether this process has stored a point.
+    has_own_point: bool,
+    has_state: bool,
+    lag: i64,
+    bytes: u64,
+    gaps: u64,
+    topic: Option<String>,
+    store_problem: Option<String>,
+    source_problem: Option<String>,
+    logged_problem: Option<Instant>,
+}
+
+impl Monitor {
+    /// `name` identifies the backup in the metrics and in the cluster. `log` gets one line at a time.
+    pub fn new(name: &str, log: impl Fn(&str) + Send + Sync + 'static) -> Result<Arc<Monitor>> {
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if !(1..=200).contains(&name.len()) || !name.bytes().all(is_legal) {
+            return Err(Error::refused("a backup's name has 1 to 200 letters, digits, '.', '_' and '-'"));
+        }
+        let (name, log) = (name.to_owned(), Box::new(log));
+        Ok(Arc::new(Monitor { name, started_ms: now_ms(), log, observed: Mutex::default() }))
+    }
+
+    /// Returns the status, as the backup reports it to the cluster.
+    pub fn status(&self) -> BackupStatus {
+        let (observed, mut status) = (self.observed.lock(), BackupStatus::default());
+        (status.name, status.reported_ms) = (self.name.clone(), now_ms());
+        (status.point_ms, status.gaps) = (observed.point_ms, observed.gaps);
+        let is_late =
+            status.reported_ms - observed.point_ms.unwrap_or_default().max(self.started_ms) > LATE_MS;
+        let problem = observed.store_problem.as_ref().or(observed.source_problem.as_ref());
+        status.problem = problem.filter(|_| is_late).cloned();
+        status
+    }
+
+    /// Returns the metrics in the text format of Prometheus.
+    pub fn metrics(&self) -> String {
+        let (observed, mut text) = (self.observed.lock(), String::new());
+        let age = (now_ms() - observed.point_ms.unwrap_or(self.started_ms)).max(0) as f64 / 1000.0;
+        for (name, kind, help, value) in [
+            ("point_age_seconds", "gauge", "The age of the last restore point.", age),
+            (
+                "lag_records",
+                "gauge",
+                "The source's offsets that have not been read yet.",
+                observed.lag as f64,
+            ),
+            ("bytes_total", "counter", "The stored batches, before compression.", observed.bytes as f64),
+            (
+                "gaps_total",
+                "counter",
+                "The times that deletion has overtaken the copy.",
+                observed.gaps as f64,
+            ),
+        ] {
+            let _ = writeln!(text, "# HELP ottla_backup_{name} {help}\n# TYPE ottla_backup_{name} {kind}");
+            let _ = writeln!(text, "ottla_backup_{name}{{backup=\"{}\"}} {value}", self.name);
+        }
+        text
+    }
+
+    /// Serves `/metrics` and `/livez` until the future is dropped.
+    pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+        let accepted = stream::repeat(()).then(|()| listener.accept());
+        let served = accepted.for_each_concurrent(MAX_CONNECTIONS, |accepted| async {
+            let Ok((socket, _)) = accepted else { return sleep(Duration::from_millis(100)).await };
+            let service = service_fn(|request| std::future::ready(self.respond(request.uri().path())));
+            let connection =
+                http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(socket), service);
+            let _ = timeout(CONNECTION_TIMEOUT, connection).await;
+        });
+        served.await;
+    }
+
+    fn respond(&self, path: &str) -> Result<Response<Full<Bytes>>, Infallible> {
+        let (status, body) = match path {
+            "/metrics" => (StatusCode::OK, self.metrics()),
+            "/livez" => (StatusCode::OK, "ok\n".to_owned()),
+            _ => (StatusCode::NOT_FOUND, "use /metrics or /livez\n".to_owned()),
+        };
+        let mut response = Response::new(Full::from(body));
+        *response.status_mut() = status;
+        let text = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+        response.headers_mut().insert(CONTENT_TYPE, text);
+        Ok(response)
+    }
+
+    pub(crate) fn log(&self, line: &str) {
+        (self.log)(line);
+    }
+
+    /// Returns a topic of the backup.
+    pub(crate) fn topic(&self) -> Option<String> {
+        self.observed.lock().topic.clone()
+    }
+
+    pub(crate) fn has_own_point(&self) -> bool {
+        self.observed.lock().has_own_point
+    }
+
+    pub(crate) fn stored(&self, state: &State, batch_bytes: u64) {
+        let (mut observed, point_ms) = (self.observed.lock(), state.point.time_ms());
+        let is_new = std::mem::replace(&mut observed.has_state, true) && point_ms != observed.point_ms;
+        let is_notable = is_new && (!observed.has_own_point || observed.logged_problem.take().is_some());
+        observed.has_own_point |= is_new;
+        (observed.point_ms, observed.gaps, observed.store_problem) = (point_ms, state.counters.gaps, None);
+        observed.bytes += batch_bytes;
+        observed.topic = state.tails.keys().next().map(|(topic, _)| topic.clone());
+        drop(observed);
+        if let Some(time) = point_ms.filter(|_| is_notable).map(format_time) {
+            let (topics, partitions) = (state.point.topics.len(), state.point.partitions.len());
+            self.log(&format!("restore point {time}: {topics} topic(s), {partitions} partition(s)"));
+        }
+    }
+
+    pub(crate) fn store_failed(&self, error: &Error) {
+        self.observed.lock().store_problem = Some(error.to_string());
+        self.log_problem();
+    }
+
+    pub(crate) fn source_is(&self, lag: i64, problem: Option<String>) {
+        let mut observed = self.observed.lock();
+        (observed.lag, observed.source_problem) = (lag, problem);
+        drop(observed);
+        self.log_problem();
+    }
+
+    fn log_problem(&self) {
+        let Some(problem) = self.status().problem else { return };
+        let mut observed = self.observed.lock();
+        if observed.logged_problem.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            let lag = observed.lag;
+            observed.logged_problem = Some(Instant::now());
+            drop(observed);
+            self.log(&format!("no new restore point: {problem}; the lag is {lag} offsets; still trying"));
+        }
+    }
+}
+
+impl fmt::Debug for Monitor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Monitor").field("name", &self.name).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,218 @@
+//! The subcommands of `ottla backup`.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::pin::{Pin, pin};
+use std::process::ExitCode;
+
+use ottla_admin::moves::bytes;
+use ottla_backup::{Backup, Gap, Key, Monitor, RestorePoint, format_time};
+use ottla_base::clock::now_ms;
+use ottla_remote_storage::{Objects, StorageConfig};
+use serde::{Serialize, Serializer};
+use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Handle};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{BackupArguments, Command, Compression, RunOptions, StoreOptions};
+use crate::json_output::json;
+use crate::native::status::plain;
+use crate::native::{OutputFormat, join};
+
+const MAX_WORKERS: usize = 4;
+/// The threads for files, compression and encryption. Each keeps some memory of its own.
+const MAX_BLOCKING_THREADS: usize = 8;
+const MAX_FILE_BYTES: u64 = 1 << 20;
+/// Points that are further apart than this are shown as separate periods.
+const PAUSE_MS: i64 = 60_000;
+
+pub(super) type Outcome = Result<ExitCode, String>;
+
+/// Runs a command on several threads, because TLS and the checksums of uploads can take more than one core.
+pub(super) fn block_on(work: impl Future<Output = Outcome>) -> Outcome {
+    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_WORKERS);
+    let mut builder = Builder::new_multi_thread();
+    let runtime =
+        builder.worker_threads(workers).max_blocking_threads(MAX_BLOCKING_THREADS).enable_all().build();
+    let runtime = runtime.map_err(|error| format!("failed to start the async runtime: {error}"))?;
+    let work: Pin<&mut dyn Future<Output = Outcome>> = pin!(work);
+    let outcome = runtime.block_on(work);
+    // A thread may hang in a file system.
+    runtime.shutdown_background();
+    outcome
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+    let mut contents = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut contents));
+    match read.map_err(|error| format!("failed to read {}: {error}", path.display()))? as u64 {
+        MAX_FILE_BYTES => Err(format!("failed to read {}: it must be smaller than 1 MiB", path.display())),
+        _ => Ok(contents),
+    }
+}
+
+impl StoreOptions {
+    fn locate(&self, url: &str) -> Result<(Objects, Option<Key>), String> {
+        let mut properties = BTreeMap::new();
+        if let Some(path) = &self.store_config {
+            let parsed = ottla_config::Properties::parse(&path.to_string_lossy(), &read_file(path)?);
+            let parsed = parsed.map_err(|error| error.to_string())?;
+            properties.extend(parsed.entries().iter().map(|entry| (entry.key.clone(), entry.value.clone())));
+        }
+        let config = StorageConfig::from_url(url, &properties).map_err(|error| error.to_string())?;
+        config.check_credentials().map_err(|error| error.to_string())?;
+        let secret = self.encryption_key_file.as_deref().map(read_file).transpose()?;
+        let key = secret.map(|secret| Key::new(&secret)).transpose().map_err(|error| error.to_string())?;
+        Ok((Objects::new(config, Handle::current()), key))
+    }
+
+    pub(super) async fn open(&self, url: &str) -> Result<Backup, String> {
+        let (objects, key) = self.locate(url)?;
+        Backup::open(&objects, key).await.map_err(|error| error.to_string())
+    }
+}
+
+pub(super) async fn run(arguments: &BackupArguments) -> Outcome {
+    let (store, form) = (&arguments.store, arguments.output.form());
+    match &arguments.command {
+        Command::Run(options) => copy(options, store, form).await,
+        Command::List(location) => list(&store.open(&location.from).await?, form).await,
+        Command::Verify(location) => verify(&store.open(&location.from).await?, form).await,
+        Command::Prune { from, keep, dry_run } => {
+            prune(&store.open(from).await?, *keep, *dry_run, form).await
+        }
+    }
+}
+
+async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) -> Outcome {
+    let listen = |kind| signal(kind).map_err(|error| format!("failed to handle signals: {error}"));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut stop = pin!(async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    });
+    let (objects, key) = store.locate(&arguments.to)?;
+    let mut options = ottla_backup::RunOptions::default();
+    (options.topics, options.exclude) = (arguments.topics.clone(), arguments.exclude.clone());
+    (options.once, options.compress) = (arguments.once, arguments.compression == Compression::Zstd);
+    (options.schemas_topic, options.key) = (arguments.schemas_topic.clone(), key);
+    let log = |line: &str| eprintln!("{} {}", format_time(now_ms()), plain(line));
+    let monitor = Monitor::new(&arguments.name, log).map_err(|error| error.to_string())?;
+    if let Some(address) = &arguments.metrics_address {
+        let listener = TcpListener::bind(address).await;
+        let listener =
+            listener.map_err(|error| format!("failed to serve the metrics at {address}: {error}"))?;
+        tokio::spawn(monitor.clone().serve(listener));
+    }
+    let cluster = tokio::select! {
+        cluster = join(&arguments.cluster.bootstrap) => cluster?,
+        () = &mut stop => return Ok(ExitCode::SUCCESS),
+    };
+    let result = ottla_backup::run(&cluster, &objects, &options, &monitor, stop).await;
+    cluster.close();
+    result.map_err(|error| error.to_string())?;
+    let status = monitor.status();
+    match (form, status.point_ms) {
+        (OutputFormat::Json, _) => println!("{}", json(&status)),
+        (_, Some(time_ms)) => println!("stopped; the last restore point is {}", format_time(time_ms)),
+        (_, None) => println!("stopped before the first restore point; the next run continues the copy"),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    cluster_id: &'a str,
+    encrypted: bool,
+    #[serde(serialize_with = "points")]
+    points: &'a [RestorePoint],
+    gaps: &'a [Gap],
+    topics: Vec<serde_json::Value>,
+}
+
+fn points<S: Serializer>(points: &&[RestorePoint], serializer: S) -> Result<S::Ok, S::Error> {
+    let shown = |it: &RestorePoint| serde_json::json!({"time": format_time(it.time_ms), "time_ms": it.time_ms, "manifest": it.manifest});
+    serializer.collect_seq(points.iter().map(shown))
+}
+
+fn print_gaps(gaps: &[Gap]) {
+    gaps.iter().for_each(|gap| println!("gap: {}", plain(&gap.to_string())));
+}
+
+async fn list(backup: &Backup, form: OutputFormat) -> Outcome {
+    let listing = backup.list().await.map_err(|error| error.to_string())?;
+    let (cluster_id, encrypted) = (backup.cluster_id(), backup.is_encrypted());
+    if form == OutputFormat::Json {
+        let topics =
+            listing.topics.iter().map(|(name, count)| serde_json::json!({"name": name, "partitions": count}));
+        let (points, gaps) = (&listing.points, &listing.gaps);
+        println!("{}", json(&Listed { cluster_id, encrypted, points, gaps, topics: topics.collect() }));
+        return Ok(ExitCode::SUCCESS);
+    }
+    println!("backup of cluster {}{}", plain(cluster_id), if encrypted { ", encrypted" } else { "" });
+    if listing.points.is_empty() {
+        println!("no restore point yet");
+    }
+    for period in listing.points.chunk_by(|a, b| b.time_ms.saturating_sub(a.time_ms) <= PAUSE_MS) {
+        let (first, last) = (format_time(period[0].time_ms), format_time(period[period.len() - 1].time_ms));
+        println!("{} restore point(s) from {first} to {last}", period.len());
+    }
+    for (name, partitions) in &listing.topics {
+        println!("topic {}: {partitions} partition(s)", plain(name));
+    }
+    print_gaps(&listing.gaps);
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn verify(backup: &Backup, form: OutputFormat) -> Outcome {
+    let verified = backup.verify().await.map_err(|error| error.to_string())?;
+    let code = ExitCode::from(u8::from(!verified.problems.is_empty()));
+    if form == OutputFormat::Json {
+        println!("{}", json(&verified));
+        return Ok(code);
+    }
+    print_gaps(&verified.gaps);
+    for (count, what) in [
+        (verified.gap_count - verified.gaps.len() as u64, "more gap(s); ottla backup list shows them"),
+        (
+            verified.orphans,
+            "orphaned object(s) of a killed or running process; a later prune deletes those that stay unused",
+        ),
+        (verified.foreign_objects, "object(s) that are not part of the backup, and were not read"),
+    ] {
+        if count > 0 {
+            println!("{count} {what}");
+        }
+    }
+    verified.problems.iter().for_each(|problem| println!("error: {}", plain(problem)));
+    let (points, objects, size) = (verified.points, verified.objects, bytes(verified.bytes));
+    match verified.problems.len() {
+        0 => println!("the backup is intact: {points} restore point(s), {objects} object(s), {size}"),
+        count => println!("the backup is damaged: {count} problem(s)"),
+    }
+    Ok(code)
+}
+
+async fn prune(backup: &Backup, keep_ms: i64, is_dry_run: bool, form: OutputFormat) -> Outcome {
+    let pruned = backup.prune(now_ms().saturating_sub(keep_ms), is_dry_run).await;
+    let pruned = pruned.map_err(|error| error.to_string())?;
+    if form == OutputFormat::Json {
+        println!("{}", json(&pruned));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let (deleted, repacked) =
+        if is_dry_run { ("would delete", "would repack") } else { ("deleted", "repacked") };
+    let (points, objects) = (pruned.points, pruned.objects);
+    println!("{deleted} {points} restore point(s) and {objects} object(s), {}", bytes(pruned.bytes));
+    if pruned.repacked_bytes > 0 {
+        println!("{repacked} {} of their batches, which later points need", bytes(pruned.repacked_bytes));
+    }
+    if let Some(time_ms) = pruned.first_point_ms {
+        println!("the oldest restore point that stays is {}", format_time(time_ms));
+    }
+    Ok(ExitCode::SUCCESS)
+}
