@@ -53,7 +53,6 @@ fn verify(lab: &Lab) -> Result<()> {
     let once = format!("backup run {} --to URL --once --compression none", at(&source));
     write_topic(&source, "orders", &[], &["first-value"])?;
     lab.succeeds(&once)?;
-    let older = lab::files(&lab.dir.join(PREFIX));
     write(&source, "orders", &["second-value"])?;
     lab.succeeds(&once)?;
     lab.succeeds(VERIFY)?;
@@ -68,12 +67,8 @@ fn verify(lab: &Lab) -> Result<()> {
             lab.fails(VERIFY, "").with_context(|| format!("with a flipped bit at byte {at} of {name}"))?;
         }
         fs::remove_file(&file)?;
-        let has_records = String::from_utf8_lossy(&bytes).contains("-value");
-        // Nothing refers to the newest objects without records.
-        if has_records || older.contains(&file) {
-            lab.fails(VERIFY, "").with_context(|| format!("without {name}"))?;
-        }
-        with_records += usize::from(has_records);
+        lab.fails(VERIFY, "").with_context(|| format!("without {name}"))?;
+        with_records += usize::from(String::from_utf8_lossy(&bytes).contains("-value"));
         fs::write(&file, bytes)?;
     }
     ensure!(with_records >= 2, "only {with_records} objects have records");
