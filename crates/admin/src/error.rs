@@ -36,6 +36,8 @@ pub struct Error(Repr);
 enum Repr {
     Cluster(Box<ClusterError>),
     NoResult,
+    /// The attempts have run out, and a later one may succeed.
+    Transient(String),
     Rejected(ErrorCode, Option<String>),
     Failed(String),
 }
@@ -44,7 +46,7 @@ impl Error {
     /// Returns the category.
     pub fn kind(&self) -> ErrorKind {
         match self.0 {
-            Repr::Cluster(_) | Repr::NoResult => ErrorKind::Request,
+            Repr::Cluster(_) | Repr::NoResult | Repr::Transient(_) => ErrorKind::Request,
             Repr::Rejected(..) => ErrorKind::Rejected,
             Repr::Failed(_) => ErrorKind::Failed,
         }
@@ -79,6 +81,10 @@ impl Error {
         Error(Repr::Failed(message))
     }
 
+    pub(crate) fn transient(message: String) -> Error {
+        Error(Repr::Transient(message))
+    }
+
     pub(crate) fn is(&self, code: ErrorCode) -> bool {
         self.code() == Some(code)
     }
@@ -108,6 +114,7 @@ impl fmt::Display for Error {
         match &self.0 {
             Repr::Cluster(error) => error.fmt(f),
             Repr::NoResult => f.write_str("the broker's response has no result"),
+            Repr::Transient(message) => f.write_str(message),
             Repr::Rejected(code, None) => f.write_str(exception::message(*code)),
             Repr::Rejected(_, Some(message)) | Repr::Failed(message) => f.write_str(message),
         }

@@ -71,7 +71,10 @@ pub(crate) fn failure(error: ClusterError) -> Failure {
 
 /// Returns a failure as the error of a public operation.
 pub(crate) fn error(failure: Failure) -> Error {
-    Error::failed(failure.to_string())
+    match failure {
+        Failure::Retriable(why) => Error::transient(why),
+        fatal => Error::failed(fatal.to_string()),
+    }
 }
 
 /// Runs futures concurrently in the calling task, and returns their results in order.

@@ -89,8 +89,12 @@ pub(super) fn result(name: &str, code: ErrorCode, message: Option<&str>) -> Atte
     if code == ErrorCode::None {
         return Ok(());
     }
-    let failure =
-        rejection(format!("change the import state of {name}"), code, message, "ALTER on the cluster");
+    let failure = rejection(
+        format!("change the import state of {name}"),
+        code,
+        message,
+        "ALTER on the cluster and ALTER_CONFIGS on the topic",
+    );
     Err(match code {
         ErrorCode::InvalidUpdateVersion => Failure::Fatal(format!(
             "{failure}; another restore or mirror command has changed the topic, so check its state before you try again"

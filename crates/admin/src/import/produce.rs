@@ -113,7 +113,7 @@ fn report(id: &PartitionId, broker: i32, response: &PartitionProduceResponse) ->
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
             "raise max.message.bytes and segment.bytes of the topic"
         }
-        _ => return Err(rejected(action(), code, message, "ALTER on the cluster")),
+        _ => return Err(rejected(action(), code, message, "ALTER on the cluster and WRITE on the topic")),
     };
     Err(Failure::Fatal(format!("{}; {advice}", rejected(action(), code, message, ""))))
 }

@@ -29,7 +29,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns whether a request may succeed if it is sent again.
 pub(super) fn is_transient(error: &Error) -> bool {
-    error.rejection().map_or(error.cluster_error().is_some(), |(code, _)| exception::retriable(code))
+    error
+        .rejection()
+        .map_or(error.kind() == crate::ErrorKind::Request, |(code, _)| exception::retriable(code))
 }
 
 async fn retried<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
