@@ -79,7 +79,7 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Creates `target/system-tests/NAME`, which also holds the backup.
+    /// Creates `target/system-tests/it-NAME`, which also holds the backup.
     pub fn new(name: &str) -> Result<Lab> {
         let dir = process::scratch(name)?;
         fs::create_dir(dir.join(PREFIX))?;

@@ -30,7 +30,7 @@ pub fn run(tally: &mut Tally, _: System) {
         ),
     ];
     for (dir, name, test) in tests {
-        tally.check(name, || Lab::new(&format!("it-disaster-accidents/{dir}"))?.run(test));
+        tally.check(name, || Lab::new(&format!("disaster-accidents/{dir}"))?.run(test));
     }
 }
 

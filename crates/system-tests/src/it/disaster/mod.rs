@@ -26,11 +26,11 @@ pub const MINIO_NEEDS: &[Need] = &[Need::Python, Need::Go, Need::Micromamba];
 pub fn run(tally: &mut Tally, _: System) {
     tally
         .check("a backup through kills is restored into a smaller cluster, and the clients continue", || {
-            Lab::new("it-disaster-recovery/backup")?.run(|lab| backup(lab, Software::Ottla))
+            Lab::new("disaster-recovery/backup")?.run(|lab| backup(lab, Software::Ottla))
         });
     tally.check(
         "a mirror through kills fails over, fails back and is promoted, and the clients continue",
-        || Lab::new("it-disaster-recovery/mirror")?.run(|lab| mirror(lab, Software::Ottla)),
+        || Lab::new("disaster-recovery/mirror")?.run(|lab| mirror(lab, Software::Ottla)),
     );
     tally.check("go vet of the teller", || {
         let mut vet = go::go(&workload::sources().join("teller"))?;
@@ -44,10 +44,10 @@ pub fn from_kafka(tally: &mut Tally, _: System) {
         [(crate::peers::VERSION, Software::Apache), ("3.3.2", Software::Older("3.3.2"))]
     {
         tally.check(&format!("a backup of Apache Kafka {release} through kills is restored"), || {
-            Lab::new(&format!("it-disaster-kafka/backup-{release}"))?.run(|lab| backup(lab, software))
+            Lab::new(&format!("disaster-kafka/backup-{release}"))?.run(|lab| backup(lab, software))
         });
         tally.check(&format!("a mirror of Apache Kafka {release} through kills fails over"), || {
-            Lab::new(&format!("it-disaster-kafka/mirror-{release}"))?.run(|lab| mirror(lab, software))
+            Lab::new(&format!("disaster-kafka/mirror-{release}"))?.run(|lab| mirror(lab, software))
         });
     }
 }
@@ -55,23 +55,23 @@ pub fn from_kafka(tally: &mut Tally, _: System) {
 /// Runs the group `disaster-minio`.
 pub fn minio(tally: &mut Tally, _: System) {
     tally.check("a backup of tiered topics in MinIO, with credentials that cannot delete", || {
-        Lab::with_minio("it-disaster-minio/backup", true)?.run(|lab| {
+        Lab::with_minio("disaster-minio/backup", true)?.run(|lab| {
             backup(lab, Software::Ottla)?;
             nothing_is_deleted(lab)
         })
     });
     tally.check("a mirror with tiered topics on both sides fails over and back", || {
-        Lab::with_minio("it-disaster-minio/mirror", true)?.run(|lab| mirror(lab, Software::Ottla))
+        Lab::with_minio("disaster-minio/mirror", true)?.run(|lab| mirror(lab, Software::Ottla))
     });
 }
 
 /// Runs the group `disaster-to-kafka`.
 pub fn to_kafka(tally: &mut Tally, _: System) {
     tally.check("Apache Kafka serves a restored cluster, and one that has failed over", || {
-        Lab::new("it-disaster-to-kafka/served")?.run(served_by_kafka)
+        Lab::new("disaster-to-kafka/served")?.run(served_by_kafka)
     });
     tally.check("a cluster with an Apache Kafka node refuses a restore and a mirror", || {
-        Lab::new("it-disaster-to-kafka/mixed")?.run(refused_in_mixed_cluster)
+        Lab::new("disaster-to-kafka/mixed")?.run(refused_in_mixed_cluster)
     });
 }
 

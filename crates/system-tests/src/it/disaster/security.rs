@@ -56,7 +56,7 @@ pub fn run(tally: &mut Tally, _: System) {
     ];
     for (dir, name, test) in tests {
         tally.check(name, || {
-            let mut lab = Lab::new(&format!("it-disaster-security/{dir}"))?;
+            let mut lab = Lab::new(&format!("disaster-security/{dir}"))?;
             lab.secrets =
                 USERS.iter().map(|(user, _)| password(user)).chain([STORE_PASSWORD.into()]).collect();
             certificates(&lab.dir)?;

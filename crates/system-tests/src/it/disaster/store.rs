@@ -24,7 +24,7 @@ pub fn run(tally: &mut Tally, _: System) {
         ("encryption", "an encrypted backup hides its records, and needs its key", encryption),
     ];
     for (dir, name, test) in tests {
-        tally.check(name, || Lab::new(&format!("it-disaster-store/{dir}"))?.run(test));
+        tally.check(name, || Lab::new(&format!("disaster-store/{dir}"))?.run(test));
     }
 }
 
