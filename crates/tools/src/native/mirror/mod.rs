@@ -22,7 +22,7 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Mirror another cluster's topics with the same offsets, and fail over to them.
 #[derive(Debug, Parser)]
-#[command(after_help = EXAMPLES)]
+#[command(disable_help_subcommand = true, after_help = EXAMPLES)]
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
