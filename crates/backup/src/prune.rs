@@ -22,7 +22,7 @@ use crate::{Backup, Error, RestorePoint, Result};
 /// The number of data objects in one list.
 const LIST_ENTRIES: usize = 10_000;
 /// Smaller objects are merged, so that a restore needs fewer requests.
-const MIN_KEPT_BYTES: u64 = OBJECT_BYTES as u64 / 16;
+const MIN_KEPT_BYTES: u64 = OBJECT_BYTES as u64 / 8;
 const CONCURRENT_DELETIONS: usize = 16;
 const NOTHING_DELETED: &str = "nothing was deleted; run ottla backup verify";
 

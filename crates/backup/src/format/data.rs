@@ -13,7 +13,7 @@ use super::names::{DataId, Name};
 use crate::{Error, Result};
 
 /// The size at which a pack becomes an object.
-pub(crate) const OBJECT_BYTES: usize = 16 << 20;
+pub(crate) const OBJECT_BYTES: usize = 8 << 20;
 /// The size that a piece or a block exceeds only with a single batch.
 const BLOCK_BYTES: usize = 1 << 20;
 /// Smaller parts of a buffer are copied, so that they do not keep all of it in memory.

@@ -309,6 +309,8 @@ impl Restore {
         }
         match access.quotas.as_ref().map(Vec::len) {
             None => left_out.push("the quotas, which the backup could not read".to_owned()),
+            // They were set before the release.
+            Some(_) if self.targets.is_empty() => {}
             Some(count) if options.quotas || count == 0 => self.plan.quotas = count,
             Some(count) => {
                 access.quotas = None;

@@ -27,7 +27,7 @@ use recorder::{Recorder, Update};
 use source::{ClusterSource, Source};
 use writer::{Writer, upload};
 
-const MAX_UPLOADS: usize = 4;
+const MAX_UPLOADS: usize = 5;
 /// The number of data objects at which uploads wait for a manifest.
 const MAX_UNLISTED_OBJECTS: usize = 256;
 /// The longest time between manifests. They renew the lease, and save the progress of a copy that has no point yet.
@@ -131,6 +131,12 @@ impl Pipeline {
         }));
     }
 
+    /// Returns whether a manifest or an upload is taking long. Their retries report an error only after a minute.
+    fn is_waiting(&self) -> bool {
+        self.writing.is_some() && self.written_at.elapsed() > HEARTBEAT
+            || self.uploads.len() >= MAX_UPLOADS && self.uploaded_at.elapsed() > HEARTBEAT
+    }
+
     fn needs_manifest(&self) -> bool {
         self.ready.point.is_some() || self.ready.data.len() >= MAX_UNLISTED_OBJECTS
     }
@@ -212,7 +218,7 @@ pub(crate) async fn copy(
             _ = ticks.tick() => {
                 if observed_at.elapsed() >= 4 * TICK {
                     observed_at = Instant::now();
-                    observe(&recorder, &source, monitor);
+                    observe(&recorder, &source, pipeline.is_waiting(), monitor);
                 }
                 if options.once && pipeline.uploaded_at.elapsed() > ONCE_PATIENCE {
                     let why = monitor.status().problem.unwrap_or("the source has yielded none".to_owned());
@@ -251,9 +257,11 @@ pub(crate) async fn copy(
     }
 }
 
-fn observe(recorder: &Recorder, source: &impl Source, monitor: &Monitor) {
+fn observe(recorder: &Recorder, source: &impl Source, waits_for_store: bool, monitor: &Monitor) {
     let lags = recorder.tails().iter().filter_map(|((topic, index), tail)| {
         Some(source.end(&PartitionId::new(topic.as_str(), *index))?.saturating_sub(tail.end).max(0))
     });
-    monitor.source_is(lags.fold(0, i64::saturating_add), source.obstacle().or(recorder.obstacle.clone()));
+    let store = waits_for_store.then(|| "the store is slow, or does not respond".to_owned());
+    let problem = store.or_else(|| source.obstacle()).or(recorder.obstacle.clone());
+    monitor.observe(lags.fold(0, i64::saturating_add), problem);
 }

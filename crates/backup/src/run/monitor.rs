@@ -48,7 +48,7 @@ struct Observed {
     gaps: u64,
     topic: Option<String>,
     store_problem: Option<String>,
-    source_problem: Option<String>,
+    obstacle: Option<String>,
     logged_problem: Option<Instant>,
 }
 
@@ -70,7 +70,7 @@ impl Monitor {
         (status.point_ms, status.gaps) = (observed.point_ms, observed.gaps);
         let is_late =
             status.reported_ms - observed.point_ms.unwrap_or_default().max(self.started_ms) > LATE_MS;
-        let problem = observed.store_problem.as_ref().or(observed.source_problem.as_ref());
+        let problem = observed.store_problem.as_ref().or(observed.obstacle.as_ref());
         status.problem = problem.filter(|_| is_late).cloned();
         status
     }
@@ -160,9 +160,9 @@ impl Monitor {
         self.log_problem();
     }
 
-    pub(crate) fn source_is(&self, lag: i64, problem: Option<String>) {
+    pub(crate) fn observe(&self, lag: i64, problem: Option<String>) {
         let mut observed = self.observed.lock();
-        (observed.lag, observed.source_problem) = (lag, problem);
+        (observed.lag, observed.obstacle) = (lag, problem);
         drop(observed);
         self.log_problem();
     }

@@ -165,8 +165,9 @@ impl Writer {
         let is_dead = self.lock.as_ref().is_some_and(|(_, host)| manifest.lock_host.as_ref() == Some(host));
         if !manifest.is_last && !is_dead {
             let seconds = self.lease.as_secs();
-            self.monitor
-                .log(&format!("the last process has not stopped cleanly; waiting {seconds} s for its lease"));
+            self.monitor.log(&format!(
+                "another process is running or was killed; waiting up to {seconds} s for its lease"
+            ));
             while start.elapsed() < self.lease {
                 sleep(WATCH_INTERVAL).await;
                 if self.backup.newest_manifest().await? > Some(head) {
