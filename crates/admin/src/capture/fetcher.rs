@@ -198,9 +198,7 @@ impl Fetcher {
             // A throttled response omits partitions that have new records.
             if response.throttle_time_ms == 0 && self.confirmed_at.elapsed() >= CONFIRM_EVERY {
                 self.confirmed_at = Instant::now();
-                for (id, wanted) in self.session.partitions() {
-                    state.confirm_current(id, wanted, info.sent_ms);
-                }
+                state.confirm_current(self.session.partitions(), info.sent_ms);
             }
         }
         state.queue_points();

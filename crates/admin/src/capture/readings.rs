@@ -39,16 +39,27 @@ fn encode(queries: &[Query<'_>], isolation: Isolation) -> Attempt<Bytes> {
 }
 
 /// Returns the offsets in the order of the queries.
-fn decode(link: &mut Link, queries: &[Query<'_>], body: &Bytes) -> Attempt<Vec<Attempt<i64>>> {
+fn decode<'a>(link: &mut Link, queries: &[Query<'a>], body: &Bytes) -> Attempt<Vec<Attempt<i64>>> {
     let response = ListOffsetsResponse::decode_response(body, VERSION);
     let response = response.map_err(|why| link.fail(ApiKey::ListOffsets, why.into()))?;
     link.throttle(response.throttle_time_ms);
-    let mut found = BTreeMap::new();
-    for topic in &response.topics {
-        found.extend(topic.partitions.iter().map(|it| ((it.partition_index, topic.name.as_str()), it)));
-    }
-    let offset = |(id, ..): &Query<'_>| {
-        let code = match found.get(&(id.index, &*id.topic)) {
+    let entries = || {
+        let topics = response.topics.iter();
+        topics.flat_map(|topic| {
+            topic.partitions.iter().map(|it| ((it.partition_index, topic.name.as_str()), it))
+        })
+    };
+    // Brokers usually keep the order of the request, and then need no index.
+    let (mut in_order, mut index) = (entries(), BTreeMap::new());
+    let offset = |&(id, ..): &Query<'a>| {
+        let key = (id.index, &*id.topic);
+        let found = in_order.next().filter(|(next, _)| *next == key).map(|(_, it)| it).or_else(|| {
+            if index.is_empty() {
+                index.extend(entries());
+            }
+            index.get(&key).copied()
+        });
+        let code = match found {
             Some(it) if it.error_code != 0 => error_code(it.error_code),
             Some(it) if it.offset >= 0 => return Ok(it.offset),
             _ => ErrorCode::OffsetNotAvailable,

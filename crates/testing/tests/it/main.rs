@@ -1,6 +1,7 @@
 //! The crate's integration tests. They are one executable, because each executable is linked separately.
 
 mod admin;
+mod capture;
 mod cluster;
 mod consumer_group;
 #[cfg(feature = "schema-registry")]

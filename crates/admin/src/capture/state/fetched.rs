@@ -1,6 +1,6 @@
 //! Decides what each fetcher requests, and turns the responses into events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -116,11 +116,19 @@ impl State {
         self.throttled_until = from + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
     }
 
-    /// Records that a complete response had nothing new for the partition, if it is at its end.
-    pub(in crate::capture) fn confirm_current(&mut self, id: &PartitionId, wanted: &Wanted, sent_ms: i64) {
-        let partition = self.partition_mut(id).filter(|partition| partition.token == wanted.token);
-        if let Some(cursor) = partition.and_then(|it| it.cursor.as_mut()).filter(|cursor| cursor.is_at_end) {
-            cursor.current_at_ms = sent_ms;
+    /// Records that a complete response had nothing new for those of its partitions that are at their end. Only compacted topics
+    /// need that time.
+    pub(in crate::capture) fn confirm_current(&mut self, sent: &BTreeMap<PartitionId, Wanted>, sent_ms: i64) {
+        for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.tombstone_ms.is_some()) {
+            for (id, wanted) in
+                sent.range(PartitionId::new(name.clone(), 0)..=PartitionId::new(name.clone(), i32::MAX))
+            {
+                let partition =
+                    topic.partitions.get_mut(id.index as usize).filter(|it| it.token == wanted.token);
+                if let Some(cursor) = partition.and_then(|it| it.cursor.as_mut()).filter(|it| it.is_at_end) {
+                    cursor.current_at_ms = sent_ms;
+                }
+            }
         }
     }
 

@@ -184,7 +184,7 @@ fn a_copy_is_stale_only_if_it_meets_compaction_after_a_long_lag() {
     state.seek(&id(), resume(9, 0));
     fetch(&mut state, None, 9, 8_000);
     let wanted = state.wanted(LANE, &id()).unwrap();
-    state.confirm_current(&id(), &wanted, 20_000);
+    state.confirm_current(&BTreeMap::from([(id(), wanted)]), 20_000);
     fetch(&mut state, Some(11), 12, 20_500);
     assert_eq!(events(&mut state), ["batches 9..12"]);
 }
