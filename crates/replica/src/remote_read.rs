@@ -200,7 +200,8 @@ fn aborted_transactions<S: RemoteSource>(
             if (from..end).contains(&txn.last_offset) {
                 aborted
                     .extend((txn.first_offset < offsets.end).then_some((txn.producer_id, txn.first_offset)));
-                is_complete = txn.last_stable_offset >= offsets.end;
+                // Followers of earlier releases may have stored an offset beyond the marker.
+                is_complete = txn.last_stable_offset.min(txn.last_offset.saturating_add(1)) >= offsets.end;
             }
             !is_complete
         };

@@ -174,7 +174,8 @@ impl AbortedIndex {
             if txn.last_offset >= from && txn.first_offset < to {
                 into.push(*txn);
             }
-            txn.last_stable_offset < to
+            // Followers of earlier releases may have stored an offset beyond the marker.
+            txn.last_stable_offset.min(txn.last_offset.saturating_add(1)) < to
         })?;
         Ok(!go_on)
     }

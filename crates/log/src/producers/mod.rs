@@ -68,7 +68,8 @@ impl Producers {
     /// The last stable offset once this transaction has ended and nothing else has.
     fn stable_without(&self, completed: &CompletedTxn) -> Offset {
         let next = self.ongoing.iter().find(|(_, id)| **id != completed.producer_id);
-        next.map_or(completed.last_offset + 1, |(first, _)| *first)
+        // A follower applies many batches at once, so `next` may begin after further transactions of this producer.
+        next.map_or(Offset::MAX, |(first, _)| *first).min(completed.last_offset + 1)
     }
 
     /// Returns the first offset that a `read_committed` consumer must not read.

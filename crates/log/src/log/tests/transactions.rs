@@ -177,3 +177,23 @@ fn a_transaction_begins_only_with_its_own_verification() {
     append(&mut log, guard, &transactional(9, 0, 0, 5)).unwrap();
     append(&mut log, None, &transactional(9, 0, 5, 1)).unwrap();
 }
+
+#[test]
+fn a_follower_lists_every_abort_of_a_fetch_with_several_transactions() {
+    let mut batches = [
+        transactional(1, 0, 0, 1),
+        marker(1, 0, false, 0),
+        transactional(1, 0, 1, 1),
+        marker(1, 0, false, 0),
+        transactional(2, 0, 0, 1),
+    ];
+    for (offset, bytes) in (0i64..).zip(&mut batches) {
+        bytes[..8].copy_from_slice(&offset.to_be_bytes());
+        bytes[12..16].copy_from_slice(&0i32.to_be_bytes());
+    }
+    let mut log = log();
+    log.append_as_follower(NOW, 0, &batches.concat()).unwrap();
+    let aborted = log.aborted_transactions(0, 4).unwrap();
+    let aborted: Vec<_> = aborted.iter().map(|it| (it.first_offset, it.last_stable_offset)).collect();
+    assert_eq!(aborted, [(0, 2), (2, 4)]);
+}
