@@ -266,6 +266,8 @@ impl Replica {
         }
         let emptied = prepared
             .and_then(|()| log.truncate_fully(offset, host.wall_ms()))
+            // Without the new segment, a log would end below its next checkpointed recovery point, and count as damaged.
+            .and_then(|()| log.flush(host.wall_ms()).map(drop))
             .and_then(|()| host.lower_checkpoints(log.recovery_point(), log.first_dirty()));
         match &emptied {
             // The first segment of a tiered log does not show where the log starts.
