@@ -7,7 +7,7 @@ use ottla_log::{AppendError, Error, Log};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord, empty_batch};
 use ottla_records::control::end_transaction_batch;
-use ottla_records::{Batch, Entry};
+use ottla_records::{Batch, Entry, mutant};
 use ottla_replication::leader::LogEnds;
 use ottla_tiering::RemoteLog;
 use tracing::{error, info};
@@ -237,6 +237,7 @@ impl Replica {
     fn advance_hold(&mut self, log_start: i64, end_offset: i64, host: &impl Host) -> Outcome<Verdict> {
         let may_write = self.may_write();
         let log = self.open_log()?;
+        let end_offset = if mutant::is("advance-lifts-hold") { i64::MAX } else { end_offset };
         log.set_hold(log.hold().max(Some(end_offset)));
         if may_write && log_start > log.log_end() {
             self.restart_log(log_start, host)?;
@@ -311,7 +312,9 @@ impl Replica {
             self.import.is_changed = true;
             self.write_own(&batch_without_records(host.wall_ms()), host)?;
         }
-        let is_settled = self.leader().is_some_and(|leader| leader.has_replicated_to_isr())
+        let is_settled = self
+            .leader()
+            .is_some_and(|it| it.has_replicated_to_isr() || mutant::is("release-ignores-followers"))
             && self.deletion_progress(point.log_start).is_ok_and(|durable| durable >= point.log_start)
             && !self.has_unflushed_change();
         Ok(if is_settled { Verdict::Done } else { Verdict::Unsettled })
@@ -418,11 +421,17 @@ impl Replica {
     /// Call this when the configuration is about to become `new`.
     pub(crate) fn apply_import_state(&mut self, new: &TopicRules) {
         let (before, after) = (self.config.import(), new.import());
+        // A replica that was away during the release still has the records after the point.
+        let is_compared = matches!(self.import_phase(), Some(Phase::Ready | Phase::Frozen))
+            && (self.leader().is_some() || self.follower().is_some_and(|it| it.lag().is_some()));
         let Some(log) = self.log.as_mut().filter(|_| before != after) else { return };
         let goes_on = matches!((before, after), (Some(Ok(before)), Some(Ok(after)))
             if (Phase::Copying..after.phase).contains(&before.phase) && before.in_phase(after.phase) == *after);
         if !goes_on {
             log.set_hold(after.map(|_| 0));
+        }
+        if after.is_none() && !is_compared {
+            log.await_confirmation();
         }
         self.import.is_changed = false;
     }
@@ -430,6 +439,7 @@ impl Replica {
     /// Call this in a new leader epoch. `Finish` reports the producers' IDs, and another jump of the epoch follows it.
     pub(crate) fn forget_copied_producers(&mut self) {
         if self.import_phase() != Some(Phase::Releasing)
+            && !mutant::is("release-keeps-producers")
             && let Some(Err(error)) =
                 self.log.as_mut().map(|log| log.forget_copied_producers(self.leader_epoch))
         {

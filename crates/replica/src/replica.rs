@@ -41,6 +41,7 @@ impl Replica {
     pub fn new(mut log: Log, config: Arc<TopicRules>) -> Replica {
         log.set_tiered(log.is_tiered() || config.remote.enabled);
         log.set_hold(config.import().map(|_| 0));
+        log.await_confirmation();
         let role = Role::Idle;
         Replica {
             leader_epoch: log.latest_epoch().unwrap_or(-1),

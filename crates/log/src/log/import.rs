@@ -3,6 +3,7 @@
 
 use ottla_base::import::EPOCH_JUMP;
 use ottla_records::ids::{LeaderEpoch, Offset};
+use ottla_records::mutant;
 
 use super::{Log, LogPrefix};
 use crate::error::Error;
@@ -28,6 +29,19 @@ impl Log {
         self.hold = hold;
     }
 
+    /// Keeps compaction away from the dirty records until [`Log::confirm`]. A release may have truncated the leader's log below
+    /// this one's high watermark.
+    pub fn await_confirmation(&mut self) {
+        if !mutant::is("unreleased-tail-compacted") {
+            self.unconfirmed = 0;
+        }
+    }
+
+    /// Returns whether a truncation may reopen a transaction of a producer that was forgotten.
+    pub(super) fn may_lack_producers(&self) -> bool {
+        (self.has_forgotten || self.hold.is_some()) && !mutant::is("truncation-misses-forgotten")
+    }
+
     /// Returns the offset before which a held log may be compacted. `dirty` is the index of the first dirty segment.
     ///
     /// The last batch before the hold stays, because followers and consumers need it to reach the end. So do the transactions
@@ -36,7 +50,7 @@ impl Log {
         let Some(hold) = self.hold else { return Ok(Offset::MAX) };
         let at = self.segment_at(hold.saturating_sub(1));
         let base = self.segments[at].base;
-        if at <= dirty {
+        if at <= dirty || mutant::is("hold-ignores-open-transactions") {
             return Ok(base);
         }
         Ok(self.producers_at(base, now_ms)?.first_undecided_offset().unwrap_or(base))
@@ -91,6 +105,7 @@ impl Log {
 
     pub(super) fn forget_producers_before(&mut self, offset: Offset) -> Result<(), Error> {
         let end = self.end;
+        self.has_forgotten = true;
         if !self.producers.forget_before(offset, offset >= end) || self.snapshots.last() != Some(&end) {
             return Ok(());
         }

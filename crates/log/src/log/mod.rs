@@ -98,6 +98,8 @@ pub struct Log {
     unconfirmed: Offset,
     /// See [`Log::set_hold`].
     hold: Option<Offset>,
+    /// Whether the producer state may lack copied producers that the batches have.
+    has_forgotten: bool,
     recent: RecentBatches,
     /// The append time of the oldest unflushed record. Meaningless if there is none.
     unflushed_since_ms: i64,

@@ -454,6 +454,7 @@ impl Log {
             first_dirty: 0,
             unconfirmed: Offset::MAX,
             hold: None,
+            has_forgotten: false,
             recent: RecentBatches::default(),
             unflushed_since_ms: options.now_ms,
             truncations: 0,

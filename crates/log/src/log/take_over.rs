@@ -32,6 +32,7 @@ impl Log {
         self.set_high_watermark(before.high_watermark);
         self.unconfirmed = before.unconfirmed;
         self.hold = before.hold;
+        self.has_forgotten |= before.has_forgotten;
         self.truncations = before.truncations.wrapping_add(1);
         self.config = before.config.clone();
     }

@@ -128,7 +128,7 @@ impl Log {
         let end = self.end;
         self.remove_snapshots(|offset| offset > end)?;
         self.producers.forget_verifications();
-        if self.producers.is_empty() && self.producers.end_offset >= end {
+        if self.producers.is_empty() && self.producers.end_offset >= end && !self.may_lack_producers() {
             // With no producers now, there are none to restore.
             self.producers.end_offset = end;
             self.producers.snapshot_offset = self.snapshots.last().copied().unwrap_or(0);
@@ -136,6 +136,10 @@ impl Log {
         }
         self.producers = Producers::default();
         self.producers = self.dir.clone().with_descriptors(|| self.producers_at(end, now_ms))?;
+        // The replayed markers would hold back the last stable offset until the high watermark moves again.
+        if !mutant::is("truncation-lowers-stable-offset") {
+            self.producers.on_high_watermark(self.high_watermark);
+        }
         self.write_snapshot_if_space()
     }
 }

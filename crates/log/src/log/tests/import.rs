@@ -205,3 +205,14 @@ fn a_slice_does_not_return_the_batches_that_replace_its_own() {
     assert!(kept.to_vec().is_ok() && removed.to_vec().is_err());
     assert_eq!(batch_offsets(&log), [0, 5]);
 }
+
+#[test]
+fn a_truncation_reopens_the_transaction_of_a_forgotten_producer() {
+    let (_bench, mut log) = empty_log(without_retention());
+    copy(&mut log, 0, 1, transactional(7, 0, 0, 1));
+    copy(&mut log, 1, 1, marker(7, 0, true, 0));
+    log.forget_copied_producers(1 + 2 * EPOCH_JUMP).unwrap();
+    log.truncate_to(1, NOW).unwrap();
+    copy(&mut log, 1, 1 + EPOCH_JUMP, marker(7, 0, false, 0));
+    assert_eq!(log.aborted_transactions(0, 2).unwrap().len(), 1);
+}

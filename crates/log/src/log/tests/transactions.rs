@@ -197,3 +197,14 @@ fn a_follower_lists_every_abort_of_a_fetch_with_several_transactions() {
     let aborted: Vec<_> = aborted.iter().map(|it| (it.first_offset, it.last_stable_offset)).collect();
     assert_eq!(aborted, [(0, 2), (2, 4)]);
 }
+
+#[test]
+fn a_truncation_keeps_replicated_transactions_stable() {
+    let mut log = log();
+    as_coordinator(&mut log, 0, &transactional(1, 0, 0, 1)).unwrap();
+    as_coordinator(&mut log, 0, &marker(1, 0, true, 0)).unwrap();
+    append(&mut log, &batch(1, NOW)).unwrap();
+    log.set_high_watermark(3);
+    log.truncate_to(2, NOW).unwrap();
+    assert_eq!(log.last_stable_offset(), 2);
+}
