@@ -4,7 +4,7 @@ use std::fmt;
 
 use clap::ValueEnum as _;
 
-use crate::{cluster, plan, registry};
+use crate::{cluster, plan, recovery, registry};
 
 /// The kind of simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -31,6 +31,8 @@ pub enum Kind {
     Tiered,
     /// The schema registry on several nodes.
     Registry,
+    /// A backup and its restore, or a mirror and its failover.
+    Recovery,
 }
 
 impl fmt::Display for Kind {
@@ -47,6 +49,7 @@ impl fmt::Display for Kind {
             Kind::Principals => "principals",
             Kind::Tiered => "tiered",
             Kind::Registry => "registry",
+            Kind::Recovery => "recovery",
         })
     }
 }
@@ -83,6 +86,12 @@ impl Reduction {
     pub(crate) fn registry(&self, plan: &mut registry::plan::Plan) {
         plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
         plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
+    }
+
+    pub(crate) fn recovery(&self, plan: &mut recovery::plan::Plan) {
+        plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
+        plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
+        plan.transferrers = plan.transferrers.min(self.most.unwrap_or(usize::MAX));
     }
 
     pub(crate) fn cluster(&self, plan: &mut cluster::plan::Plan) {
@@ -151,6 +160,11 @@ impl Case {
             Kind::Registry => {
                 let mut plan = registry::plan::Plan::of_seed(self.seed);
                 self.reduction.registry(&mut plan);
+                (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
+            }
+            Kind::Recovery => {
+                let mut plan = recovery::plan::Plan::of_seed(self.seed);
+                self.reduction.recovery(&mut plan);
                 (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
             }
             _ => {

@@ -5,9 +5,10 @@
 //! The simulator runs on one thread with a virtual clock, and the seed is its only source of randomness. A
 //! seed that fails does so every time, on every machine.
 //!
-//! There are three simulations. The top-level modules simulate the metadata quorum alone. `cluster` simulates a
+//! There are four simulations. The top-level modules simulate the metadata quorum alone. `cluster` simulates a
 //! whole cluster on top of such a quorum, optionally with groups, transactions and other workloads. `registry` simulates the
-//! schema registry over a model of its partition.
+//! schema registry over a model of its partition. `recovery` simulates a backup or a mirror, from a model of its source to the
+//! released topics.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -24,6 +25,7 @@
 //! | `run` | running seeds and the corpus, the determinism check, shrinking |
 //! | `cluster` | controllers, brokers, partitions and clients |
 //! | `registry` | the nodes of a schema registry, and its clients |
+//! | `recovery` | a source, the copier, and the destination's replicas |
 //! | `mutants` | injected bugs that the simulator must find |
 
 // Not published: `pub` here means "for the rest of the simulator".
@@ -42,6 +44,7 @@ mod plan;
 mod proposals;
 mod queue;
 mod random;
+mod recovery;
 mod registry;
 pub mod run;
 mod trace;

@@ -60,6 +60,10 @@ const fn in_registry(name: &'static str, bug: &'static str, seeds: u64) -> Mutan
     Mutant { name, bug, seeds, kind: Kind::Registry }
 }
 
+const fn in_recovery(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
+    Mutant { name, bug, seeds, kind: Kind::Recovery }
+}
+
 /// All mutants. The table in `docs/SIMULATOR.md` is generated from this list.
 pub const MUTANTS: &[Mutant] = &[
     mutant("vote-unsynced", "quorum: a vote is written but not fsynced", 200),
@@ -483,6 +487,87 @@ pub const MUTANTS: &[Mutant] = &[
         "schemas-miss-tombstones",
         "registry: a copy that was behind for longer than `delete.retention.ms` is kept",
         400,
+    ),
+    in_recovery(
+        "point-ignores-late-records",
+        "import: a cut leaves out records of a transaction that it commits",
+        200,
+    ),
+    in_recovery(
+        "point-guesses-markers",
+        "import: markers are matched with commits although that is ambiguous",
+        200,
+    ),
+    in_recovery(
+        "point-ignores-consumed",
+        "import: a cut leaves out what its transactions have consumed",
+        400,
+    ),
+    in_recovery(
+        "point-ignores-compaction",
+        "import: a point lies in the part of a log that was compacted",
+        400,
+    ),
+    in_recovery(
+        "point-reads-offsets-last",
+        "import: group offsets are read after the ends of the partitions",
+        200,
+    ),
+    in_recovery(
+        "point-without-pending-offsets",
+        "import: a point omits the offsets of a commit without a marker",
+        200,
+    ),
+    in_recovery(
+        "point-counts-revoked-commit",
+        "import: a PrepareCommit counts although an abort follows it",
+        200,
+    ),
+    in_recovery(
+        "point-trusts-partial-transaction",
+        "import: a transaction is assumed to begin at its first fetched batch",
+        2_000,
+    ),
+    in_recovery(
+        "importer-awaits-its-state",
+        "import: an importer waits for a phase that its topic has left",
+        2_000,
+    ),
+    in_recovery(
+        "release-ignores-followers",
+        "replica: a release is settled before the followers have the point",
+        200,
+    ),
+    in_recovery(
+        "release-keeps-producers",
+        "replica: a released partition remembers the copied producers",
+        200,
+    ),
+    in_recovery("advance-lifts-hold", "replica: a mirror's records are compacted beyond its last point", 400),
+    in_recovery(
+        "hold-ignores-open-transactions",
+        "log: a transaction that is open at a mirror's last point is compacted",
+        2_000,
+    ),
+    in_recovery(
+        "truncation-lowers-stable-offset",
+        "log: after a truncation, replicated markers hold back the last stable offset",
+        200,
+    ),
+    in_recovery(
+        "truncation-misses-forgotten",
+        "log: a truncation does not reopen the transaction of a forgotten producer",
+        200,
+    ),
+    in_recovery(
+        "unreleased-tail-compacted",
+        "log: a replica that missed a release compacts the records after the point",
+        1_000,
+    ),
+    in_recovery(
+        "release-aborts-all",
+        "import: a release aborts the open transactions that the point commits",
+        200,
     ),
 ];
 

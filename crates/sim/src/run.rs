@@ -86,6 +86,13 @@ pub fn case(case: &Case, keep: usize) -> RunResult {
             forget_if_broken(&result, world);
             result
         }
+        Kind::Recovery => {
+            let mut world = crate::recovery::World::new(case.seed, keep, |plan| reduction.recovery(plan));
+            let failure = catch_failure(|| world.live());
+            let result = result(case, failure, world.now, &world.trace, world.acknowledged());
+            forget_if_broken(&result, world);
+            result
+        }
         _ => {
             let mut world = Cluster::new(case.seed, case.kind, keep, |plan| reduction.cluster(plan));
             let failure = catch_failure(|| live_cluster(&mut world));

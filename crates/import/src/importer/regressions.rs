@@ -1,4 +1,4 @@
-//! Orders of events in which the simulator's scenario `recovery` has found a fault of the importer.
+//! Orders of events that once kept a release from ending.
 
 use super::tests::{command, importer, point, report};
 use super::*;

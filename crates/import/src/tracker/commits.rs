@@ -96,7 +96,7 @@ impl Commits {
         let last = self.by_producer.get(&value.producer_id).and_then(VecDeque::back);
         let last = last.filter(|last| last.completed.is_none() && last.epoch == value.producer_epoch);
         // A coordinator writes the same state again after a timeout.
-        if last.is_some_and(|last| last.partitions == partitions || mutant::is("point-merges-commits")) {
+        if last.is_some_and(|last| last.partitions == partitions) {
             return Ok(0);
         }
         // Compaction may have removed the states in between.

@@ -1,4 +1,4 @@
-//! Histories in which the simulator's scenario `recovery` has found a wrong point.
+//! Histories that once gave a wrong point.
 
 use super::Obstacle;
 use super::tests::{A, B, OFFSETS, Source, TRANSACTIONS, cut, group_offset, id};

@@ -27,7 +27,7 @@ pub struct PendingResponse {
 }
 
 /// Config rules that accept everything.
-struct AnyConfig;
+pub struct AnyConfig;
 
 impl ConfigRules for AnyConfig {
     fn validate(&self, _: &ConfigResource, _: &ConfigMap, _: &ConfigMap) -> Result<(), ApiError> {

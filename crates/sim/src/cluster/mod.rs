@@ -69,3 +69,5 @@ mod txn_requests;
 mod worker;
 mod workers;
 pub mod world;
+
+pub use controller::AnyConfig;

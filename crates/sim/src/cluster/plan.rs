@@ -241,7 +241,7 @@ impl Plan {
                 Kind::Shares => 0x0932_0932_0932_0932,
                 Kind::Principals => 0xac1a_ac1a_ac1a_ac1a,
                 Kind::Tiered => 0x0405_0405_0405_0405,
-                Kind::Quorum | Kind::Cluster | Kind::Registry => 0xc1c1_c1c1_c1c1_c1c1,
+                Kind::Quorum | Kind::Cluster | Kind::Registry | Kind::Recovery => 0xc1c1_c1c1_c1c1_c1c1,
             },
         )
     }
@@ -259,7 +259,7 @@ impl Plan {
         (plan.proxied, plan.pipelines) = (stalls.chance(250), kind == Kind::Cluster);
         plan.faults.extend(stalls.chance(400).then_some(FaultKind::StalledDisk));
         match kind {
-            Kind::Quorum | Kind::Cluster | Kind::Registry => {}
+            Kind::Quorum | Kind::Cluster | Kind::Registry | Kind::Recovery => {}
             Kind::Groups => plan.add_groups(random),
             Kind::Transactions => plan.add_transactions(random),
             Kind::Compaction => plan.add_compaction(random),
