@@ -14,7 +14,7 @@ use crate::{Backup, Error, Result};
 pub(crate) const READS_AHEAD: usize = 8;
 /// The limits on the data objects that are read concurrently.
 const OBJECTS_AHEAD: usize = 16;
-const BYTES_AHEAD: u64 = 56 << 20;
+const BYTES_AHEAD: u64 = 48 << 20;
 
 type ManifestRead = Task<Result<(Manifest<IgnoredAny>, String)>>;
 

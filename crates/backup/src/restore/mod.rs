@@ -26,7 +26,7 @@ pub use plan::{Plan, PlannedTopic};
 use read::{Chunk, Extent, Reader};
 
 /// The size of the uncommitted batches at which reading pauses.
-const MAX_QUEUED_BYTES: usize = 24 << 20;
+const MAX_QUEUED_BYTES: usize = 16 << 20;
 const TICK: Duration = Duration::from_secs(1);
 /// The time without progress after which a restore gives up.
 const PATIENCE: Duration = Duration::from_secs(300);

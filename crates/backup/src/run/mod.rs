@@ -27,7 +27,7 @@ use recorder::{Recorder, Update};
 use source::{ClusterSource, Source};
 use writer::{Writer, upload};
 
-const MAX_UPLOADS: usize = 5;
+const MAX_UPLOADS: usize = 4;
 /// The number of data objects at which uploads wait for a manifest.
 const MAX_UNLISTED_OBJECTS: usize = 256;
 /// The longest time between manifests. They renew the lease, and save the progress of a copy that has no point yet.

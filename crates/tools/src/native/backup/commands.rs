@@ -23,7 +23,7 @@ use crate::native::{OutputFormat, join};
 
 const MAX_WORKERS: usize = 4;
 /// The threads for files, compression and encryption. Each keeps some memory of its own.
-const MAX_BLOCKING_THREADS: usize = 8;
+const MAX_BLOCKING_THREADS: usize = 6;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Points that are further apart than this are shown as separate periods.
 const PAUSE_MS: i64 = 60_000;
