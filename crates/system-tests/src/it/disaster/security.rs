@@ -119,7 +119,7 @@ impl Secured {
             );
             fs::write(lab.dir.join(format!("{user}.properties")), properties)?;
             wait_for(&format!("the user {user}"), || {
-                lab.succeeds(&format!("topic list {}", secured.as_user(user)))
+                lab.succeeds(&format!("kafka-topics --list {}", secured.as_user(user)))
             })?;
         }
         Ok(secured)
@@ -185,7 +185,8 @@ fn mirror(lab: &Lab) -> Result<()> {
         format!("kafka-configs --describe --all --topic {topic}"),
         "kafka-topics --describe".to_owned(),
     ] {
-        let output = lab.attempt(&format!("{line} {}", at(nodes)))?;
+        let option = if line.starts_with("kafka-") { "--bootstrap-server" } else { "-b" };
+        let output = lab.attempt(&format!("{line} {option} {}", nodes.bootstrap()))?;
         ensure!(output.stdout.contains(MIRROR), "`ottla {line}` does not show the mirror{}", output.tail());
     }
     let records = Log::read(nodes, &topic, 0, Isolation::Uncommitted)?;
