@@ -95,6 +95,10 @@ impl Monitor {
                 observed.gaps as f64,
             ),
         ] {
+            // The count is in the store. A 0 before it was read would make the earlier gaps look new.
+            if name == "gaps_total" && !observed.has_state {
+                continue;
+            }
             let _ = writeln!(text, "# HELP ottla_backup_{name} {help}\n# TYPE ottla_backup_{name} {kind}");
             let _ = writeln!(text, "ottla_backup_{name}{{backup=\"{}\"}} {value}", self.name);
         }

@@ -353,7 +353,10 @@ async fn format_1_stays_readable() {
 #[test]
 fn times_and_metrics_have_their_standard_forms() {
     assert_eq!(format_time(1_700_000_000_007), "2023-11-14T22:13:20.007Z");
-    let metrics = Monitor::new("prod", |_| {}).unwrap().metrics();
+    let monitor = Monitor::new("prod", |_| {}).unwrap();
+    assert!(!monitor.metrics().contains("gaps_total"));
+    monitor.stored(&crate::format::state::State::default(), 0);
+    let metrics = monitor.metrics();
     assert!(
         metrics
             .contains("# TYPE ottla_backup_gaps_total counter\nottla_backup_gaps_total{backup=\"prod\"} 0\n")
