@@ -4205,7 +4205,7 @@ export interface components {
             name: string;
             /** @description The source's bootstrap servers. */
             source: string;
-            /** @description `starting`, `mirroring`, `paused`, `stopping`, `stopped` or `failed`. */
+            /** @description `starting`, `mirroring`, `paused`, `stopping`, `stopped`, `failed` or `unknown`. */
             state: string;
             /**
              * Format: int64

@@ -22,8 +22,10 @@ impl Admin {
     /// Describes the backups and the mirrors concurrently, and gives up after `limit`. Each can fail without the other. A
     /// denied authorization yields an empty list.
     pub async fn describe_recovery(&self, limit: Duration) -> Recovery {
+        // A mirror without a leader gives up first, so that it is listed and does not hide the others.
+        let mirrors = self.describe_mirrors_within(limit * 2 / 3);
         let (backups, mirrors) =
-            tokio::join!(visible(limit, self.describe_backups()), visible(limit, self.describe_mirrors()));
+            tokio::join!(visible(limit, self.describe_backups()), visible(limit, mirrors));
         Recovery { backups, mirrors }
     }
 }

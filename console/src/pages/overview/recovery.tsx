@@ -25,7 +25,7 @@ function Name({ copy }: { copy: Copy }) {
     : [copy.gaps > 0 && t.gaps(copy.gaps)];
   return (
     <>
-      {copy.name} {isMirror(copy) && <span class="muted small">{t.from(copy.source)}</span>}
+      {copy.name} {isMirror(copy) && copy.source && <span class="muted small">{t.from(copy.source)}</span>}
       {[copy.problem, ...problems].filter(Boolean).map((problem) => (
         <div key={problem} class="small text-warn">
           {problem}

@@ -156,6 +156,11 @@ impl Admin {
     ///
     /// A mirror whose records cannot be read has the state `unknown`, and the cause as its problem.
     pub async fn describe_mirrors(&self) -> Result<Vec<MirrorStatus>> {
+        self.describe_mirrors_within(DESCRIBE_TIMEOUT).await
+    }
+
+    /// `limit` is the time for each mirror's records.
+    pub(crate) async fn describe_mirrors_within(&self, limit: Duration) -> Result<Vec<MirrorStatus>> {
         let mut calls = TaskSet::default();
         for topic in self.cluster.metadata(None).await?.topics {
             let Some(name) = topic.name.as_deref().and_then(|name| name.strip_prefix(keys::TOPIC_PREFIX))
@@ -164,7 +169,7 @@ impl Admin {
             };
             let (admin, name) = (self.clone(), name.to_owned());
             calls.spawn(async move {
-                let why = match timeout(DESCRIBE_TIMEOUT, admin.describe_mirror(&name)).await {
+                let why = match timeout(limit, admin.describe_mirror(&name)).await {
                     Ok(Ok(status)) => return status,
                     Ok(Err(error)) => error.to_string(),
                     Err(_) => format!("{} has no leader that responds", topic_name(&name)),

@@ -52,7 +52,7 @@ struct MirrorRow {
     name: String,
     /// The source's bootstrap servers.
     source: String,
-    /// `starting`, `mirroring`, `paused`, `stopping`, `stopped` or `failed`.
+    /// `starting`, `mirroring`, `paused`, `stopping`, `stopped`, `failed` or `unknown`.
     state: String,
     /// The number of offsets that the source has and this cluster lacks.
     lag: Option<i64>,
