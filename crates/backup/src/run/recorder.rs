@@ -181,7 +181,9 @@ impl Recorder {
         }
         let seek = |key: PartitionKey| {
             let partition = PartitionId::new(key.0.as_str(), key.1);
-            let resume = self.tails.get(&key).filter(|tail| tail.end > 0).map(|tail| self.resume(tail));
+            // A copy that is empty in a point has begun too, so offsets that are missing later are a gap.
+            let has_begun = |tail: &&Tail| tail.end > 0 || tail.began_ms.is_none();
+            let resume = self.tails.get(&key).filter(has_begun).map(|tail| self.resume(tail));
             if resume.is_none() {
                 self.begin(key, now_ms);
             }
