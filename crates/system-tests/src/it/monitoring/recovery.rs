@@ -30,7 +30,9 @@ pub fn run() -> Result<()> {
     let dir = scratch("monitoring-recovery")?;
     let program = Program::of(System::Ottla);
     let mut source = Rig::started(&program, &scratch("monitoring-recovery-source")?, 1, &[])?;
-    let mut standby = Rig::started(&program, &dir, 1, &[])?;
+    let mut standby = Rig::new(&program, &dir, 1)?;
+    standby.cluster_id = "StandbyOfTheMonitoredA".to_owned();
+    standby.start()?;
     source.topic("events", 1, &[])?;
     source.topic("scratch", 1, &[])?;
     let produce = |source: &Rig| {
