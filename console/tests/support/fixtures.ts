@@ -9,7 +9,8 @@ let bundle: Promise<Map<string, string>> | undefined;
 async function serveFromSource(context: BrowserContext, cluster: Cluster) {
   bundle ??= assets({ minify: false });
   const files = await bundle;
-  const nameOf = (url: URL) => url.pathname.slice(1) || 'index.html';
+  const nameOf = ({ pathname, search }: URL) =>
+    search === '?add-slash.js' ? 'add-slash.js' : pathname.slice(1) || 'index.html';
   await context.route(
     (url) => cluster.serves(url) && files.has(nameOf(url)),
     async (route) => {
