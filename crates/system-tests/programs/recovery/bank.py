@@ -112,9 +112,10 @@ def transfer(accounts: list[int], hold_s: float) -> None:
 def poll(consumer: Consumer) -> list[Message]:
     messages = consumer.consume(500, 0.02)
     for message in messages:
+        # librdkafka does not retry every error, such as NOT_COORDINATOR for the offsets of an assignment.
         if message.error() is not None:
-            print(f"read: {message.error()}", file=sys.stderr, flush=True)
-    return [message for message in messages if message.error() is None]
+            raise KafkaException(message.error())
+    return messages
 
 
 def copy_of(message: Message) -> bytes:
