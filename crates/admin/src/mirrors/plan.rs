@@ -91,6 +91,11 @@ impl FailoverPlan {
             let cut = recorded
                 .filter(|it| it.copies.get(name) == Some(&id))
                 .and_then(|it| it.point.topics.get(name));
+            if cut.is_some_and(|cut| cut.partitions.len() > copy.partitions as usize) {
+                return Err(Error::failed(format!(
+                    "a broker does not list all partitions of {name} yet\n    next: try again"
+                )));
+            }
             // Its records may be older than the mirror, so their absence from the point does not make them new.
             let is_unknown = cut.is_none() && status.inherited.as_ref().is_none_or(|ids| ids.contains(&id));
             let (mut partitions, mut removed) = (Vec::new(), 0);
@@ -101,7 +106,7 @@ impl FailoverPlan {
                     .ok_or_else(|| Error::failed(format!("{at} has not reported its log")))?;
                 let is_reachable = |it: &PartitionPoint| {
                     (it.end_offset <= report.end_offset || it.log_start >= it.end_offset)
-                        && it.end_offset >= report.min_truncation.max(report.log_start)
+                        && it.end_offset >= report.min_truncation
                 };
                 let chosen = match cut.and_then(|cut| cut.partitions.get(index as usize)) {
                     Some(it) if !latest || it.end_offset >= report.high_watermark && is_reachable(it) => {
@@ -116,9 +121,7 @@ impl FailoverPlan {
                     return Err(Error::failed(format!(
                         "{at} cannot be released at offset {}: its log ends at {}, and cannot be truncated below {}\n    next: \
                          {LATEST}",
-                        chosen.end_offset,
-                        report.end_offset,
-                        report.min_truncation.max(report.log_start)
+                        chosen.end_offset, report.end_offset, report.min_truncation
                     )));
                 }
                 removed += (report.end_offset - chosen.end_offset).max(0);

@@ -26,7 +26,7 @@ use crate::mirrors::logs::is_transient;
 use crate::mirrors::plan::{self, Topics};
 use crate::mirrors::records::{RecordedPoint, State, Status, TopicStatus};
 use crate::mirrors::source_config;
-use crate::{Error, Result};
+use crate::{Admin, Error, ErrorCode, Result};
 
 /// Nothing more is read while the destination has not committed this much.
 const MAX_QUEUED_BYTES: usize = 32 << 20;
@@ -275,6 +275,7 @@ impl Copier<'_> {
         match event {
             CaptureEvent::Topics(topics) => {
                 self.selected = topics;
+                self.read_import_states().await?;
                 return self.follow().await;
             }
             CaptureEvent::Batches { partition, from, batches, .. } => {
@@ -314,6 +315,26 @@ impl Copier<'_> {
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    /// Adds the import states of the source's topics to their settings, for those that are not followed yet.
+    async fn read_import_states(&mut self) -> Result<()> {
+        let names = self.selected.keys().filter(|name| !self.followed.contains_key(*name)).cloned().collect();
+        let admin = Admin::new(&self.source);
+        for (name, entries) in
+            admin.describe_topic_configs(names, Some(&[STATE_KEY])).await.map_err(|why| of_source(&why))?
+        {
+            let state = match entries {
+                Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => None,
+                entries => {
+                    entries.map_err(|why| of_source(&why))?.into_iter().find(|it| it.name == STATE_KEY)
+                }
+            };
+            if let Some(topic) = self.selected.get_mut(&name) {
+                topic.configs.extend(state.and_then(|state| Some((state.name, state.value?))));
+            }
+        }
+        Ok(())
     }
 
     fn seek(&mut self, id: PartitionId, position: Option<Position>) {

@@ -112,6 +112,11 @@ impl Session<'_> {
                     .topics
                     .entry(name.clone())
                     .or_insert_with(|| TopicPoint::new(source_id, Vec::new()));
+                if cut.partitions.len() > copy.partitions as usize {
+                    return Err(Error::failed(format!(
+                        "a broker does not list all partitions of {name} yet"
+                    )));
+                }
                 cut.partitions.resize(copy.partitions as usize, PartitionPoint::new(0, 0));
                 destination.importer().add_topic(&name, copy.id, state, copy.partitions);
             }
