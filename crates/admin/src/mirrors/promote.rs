@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, Isolation, TopicPartition};
 use ottla_import::{ImportState, Phase, Point, TopicChange};
-use ottla_records::Entry as LogEntry;
+use ottla_records::BatchIter;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -21,6 +21,7 @@ use crate::{Admin, Error, ErrorKind, GroupType, Offsets, Result, TopicIndex};
 
 /// How long a source that may still be written must stay unchanged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
+const MARKER_FETCH_BYTES: i32 = 16 << 10;
 
 /// How the producers of a source are stopped.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -163,35 +164,35 @@ impl Source {
         importing.change_topic(name, &TopicChange::new(id, from, to)).await
     }
 
-    /// Returns the partitions that have records after the point, or that it lacks. A late marker does not count.
-    async fn missed(&self, index: &TopicIndex, names: &[String], point: &Point) -> Result<Vec<String>> {
-        let mut missed = Vec::new();
+    /// Returns the partitions that have records from `from` on. Markers do not count: a fenced producer may abort for ever.
+    async fn written(
+        &self,
+        index: &TopicIndex,
+        names: &[String],
+        from: &(dyn Fn(&TopicPartition) -> i64 + Sync),
+    ) -> Result<Vec<String>> {
+        let mut written = Vec::new();
         for (at, end) in
             logs::ends(&self.admin.cluster, partitions(index, names), Isolation::ReadUncommitted).await?
         {
-            let log =
-                Log { cluster: self.admin.cluster.clone(), topic_id: index.id(&at.topic), at: at.clone() };
-            let is_same =
-                point.topics.get(&*at.topic).is_some_and(|it| it.id == uuid_text::encode(&log.topic_id));
-            let mut offset =
-                point.partition(&at.topic, at.partition).filter(|_| is_same).map_or(0, |it| it.end_offset);
+            let mut offset = from(&at);
+            let log = Log { cluster: self.admin.cluster.clone(), topic_id: index.id(&at.topic), at };
             while offset < end {
-                match log.fetch(offset, 1).await {
-                    Ok((bytes, next)) if is_marker(&bytes) => offset = next,
+                match log.fetch(offset, MARKER_FETCH_BYTES).await {
+                    Ok((bytes, next)) if are_markers(&bytes) => offset = next,
                     _ => {
-                        missed.push(at.to_string());
+                        written.push(log.at.to_string());
                         break;
                     }
                 }
             }
         }
-        Ok(missed)
+        Ok(written)
     }
 }
 
-fn is_marker(bytes: &[u8]) -> bool {
-    LogEntry::parse(bytes)
-        .is_ok_and(|it| it.bytes().len() == bytes.len() && it.as_batch().is_some_and(|it| it.is_control()))
+fn are_markers(bytes: &[u8]) -> bool {
+    BatchIter::new(bytes).all(|batch| batch.is_ok_and(|batch| batch.is_control()))
 }
 
 fn partitions(index: &TopicIndex, names: &[String]) -> Vec<TopicPartition> {
@@ -201,8 +202,8 @@ fn partitions(index: &TopicIndex, names: &[String]) -> Vec<TopicPartition> {
 /// Returns what the point lacks of the source's ends, and of the groups' offsets that were read before it.
 fn uncovered(point: &Point, ends: &Offsets, groups: &[Group]) -> Option<String> {
     for (at, end) in ends {
-        if point.partition(&at.topic, at.partition).is_none_or(|it| it.end_offset != *end) {
-            return Some(format!("the last point does not end where {at} does"));
+        if point.partition(&at.topic, at.partition).is_none_or(|it| it.end_offset < *end) {
+            return Some(format!("the last point lacks records of {at}"));
         }
     }
     for group in groups.iter().filter(|group| group.kind != GroupType::Share) {
@@ -260,7 +261,15 @@ impl Admin {
         let release =
             self.release_mirror(&mirror, ReleaseRequest::new(options, true), limit, progress).await?;
         let (index, names) = source.topics(&mirror).await?;
-        let missed = source.missed(&index, &names, &release.at.point).await?;
+        let point = &release.at.point;
+        let released = |at: &TopicPartition| {
+            let is_same = point
+                .topics
+                .get(&*at.topic)
+                .is_some_and(|it| it.id == uuid_text::encode(&index.id(&at.topic)));
+            point.partition(&at.topic, at.partition).filter(|_| is_same).map_or(0, |it| it.end_offset)
+        };
+        let missed = source.written(&index, &names, &released).await?;
         Ok(Promotion {
             topics: release.at.copies.into_keys().collect(),
             fence: source.describe(&names).await?,
@@ -280,8 +289,8 @@ impl Admin {
         loop {
             let (index, names) = source.topics(mirror).await?;
             let is_fenced = self.fence(mirror, source, &index, &names, progress).await?;
-            let read = |isolation| logs::ends(cluster, partitions(&index, &names), isolation);
-            let (began, stable) = (Instant::now(), read(Isolation::ReadCommitted).await?);
+            let began = Instant::now();
+            let stable = logs::ends(cluster, partitions(&index, &names), Isolation::ReadCommitted).await?;
             let groups = groups::all(&source.admin, &index).await?;
             let status =
                 mirror.wait_for_point(until.saturating_duration_since(began).max(QUIET_TIME)).await?;
@@ -290,14 +299,14 @@ impl Admin {
             if !is_fenced {
                 sleep(QUIET_TIME.saturating_sub(began.elapsed())).await;
             }
-            let ends = read(Isolation::ReadUncommitted).await?;
-            let (later_index, later_names) = source.topics(mirror).await?;
-            let why = match ends.iter().find(|(at, end)| stable.get(*at) != Some(*end)) {
-                Some((at, _)) => format!("{at} has an open transaction, or is still written"),
-                None if partitions(&later_index, &later_names).len() != ends.len() => {
-                    "the source's topics have changed".to_owned()
+            let (index, names) = source.topics(mirror).await?;
+            let written = source.written(&index, &names, &|at| stable.get(at).copied().unwrap_or(0)).await?;
+            let why = match written.first() {
+                Some(at) => format!("{at} has an open transaction, or is still written"),
+                None if !partitions(&index, &names).iter().all(|at| stable.contains_key(at)) => {
+                    "the source has new partitions".to_owned()
                 }
-                None => match uncovered(&point, &ends, &groups) {
+                None => match uncovered(&point, &stable, &groups) {
                     Some(why) => why,
                     None => return Ok(()),
                 },
