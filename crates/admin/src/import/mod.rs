@@ -102,6 +102,8 @@ pub struct Destination {
     /// The number of registered brokers. One that is down for a moment must not lower a replication factor.
     brokers: usize,
     has_tier: bool,
+    /// A broker's retention settings. It is empty if they are unknown.
+    defaults: BTreeMap<String, String>,
     driver: Driver,
     synced: Committer,
 }
@@ -139,12 +141,16 @@ impl Destination {
     pub async fn connect(cluster: &Cluster) -> Result<Destination> {
         let listed = cluster.describe_listed(false).await?.brokers;
         check_brokers(cluster).await.map_err(links::error)?;
-        let mut has_tier = true;
+        let (mut has_tier, mut defaults) = (true, BTreeMap::new());
+        let keys = [&[TIER_KEY][..], &plan::DEFAULT_KEYS].concat();
         for broker in listed.iter().filter(|broker| !broker.is_fenced) {
             let (admin, name) = (Admin::new(cluster), broker.broker_id.to_string());
-            let described = admin.describe_configs(ConfigResourceType::Broker, &name, Some(&[TIER_KEY]));
+            let described = admin.describe_configs(ConfigResourceType::Broker, &name, Some(&keys));
             match tokio::time::timeout(Duration::from_secs(2), described).await {
-                Ok(Ok(entries)) => has_tier = entries.iter().any(|it| it.value.as_deref() == Some("true")),
+                Ok(Ok(entries)) => {
+                    defaults.extend(entries.into_iter().filter_map(|it| Some((it.name, it.value?))));
+                    has_tier = defaults.remove(TIER_KEY).is_some_and(|value| value == "true");
+                }
                 // If it is unknown, a tiered topic keeps its settings, and CreateTopics decides.
                 Ok(Err(error)) if error.rejection().is_some() => {}
                 Ok(Err(_)) | Err(_) => continue,
@@ -155,6 +161,7 @@ impl Destination {
             cluster: cluster.clone(),
             brokers: listed.len(),
             has_tier,
+            defaults,
             driver: Driver::new(cluster),
             synced: Committer::new(cluster),
         })
@@ -172,9 +179,12 @@ impl Destination {
         }
     }
 
-    /// Adapts a topic to this cluster: its number of brokers, the settings that it knows, and whether it has tiered storage.
+    /// Adapts a topic to this cluster: its number of brokers, the settings that it knows, its default retention, and whether it
+    /// has tiered storage.
     pub fn plan(&self, topic: &SourceTopic) -> TopicPlan {
-        plan::plan(topic, self.brokers.max(self.driver.live_brokers()), self.has_tier)
+        let mut plan = plan::plan(topic, self.brokers.max(self.driver.live_brokers()), self.has_tier);
+        plan::keep_records(&mut plan, &self.defaults);
+        plan
     }
 
     /// Creates the topics in the phase `Copying`, or gives those that `owner` is copying from the same source topic the plan's

@@ -75,6 +75,53 @@ pub(super) fn plan(topic: &SourceTopic, brokers: usize, has_tier: bool) -> Topic
     TopicPlan { source_topic_id: topic.id, partitions: topic.partitions, replication_factor, configs, notes }
 }
 
+/// The broker settings that [`keep_records`] needs.
+pub(super) const DEFAULT_KEYS: [&str; 6] = [
+    "log.cleanup.policy",
+    "log.cleaner.delete.retention.ms",
+    "log.retention.bytes",
+    "log.retention.ms",
+    "log.retention.minutes",
+    "log.retention.hours",
+];
+
+/// A source's topic that lacks a retention setting has Kafka's default. This sets that default wherever the destination's own,
+/// in `broker`, would keep less or is unknown.
+pub(super) fn keep_records(plan: &mut TopicPlan, broker: &BTreeMap<String, String>) {
+    let number = |key: &str| broker.get(key)?.trim().parse::<i64>().ok();
+    let units =
+        [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)];
+    let limits = [
+        ("delete.retention.ms", "compact", number("log.cleaner.delete.retention.ms")),
+        ("retention.bytes", "delete", number("log.retention.bytes")),
+        (
+            "retention.ms",
+            "delete",
+            units.into_iter().find_map(|(key, unit)| Some(number(key)?.saturating_mul(unit))),
+        ),
+    ];
+    let policy = plan.configs.get("cleanup.policy").map_or("delete", String::as_str);
+    let mut keys = Vec::new();
+    if broker.get("log.cleanup.policy").is_none_or(|policy| policy.contains("compact")) {
+        keys.push("cleanup.policy");
+    }
+    let default = |key: &str| topic_key(key)?.default_text();
+    for (key, _, inherited) in limits.into_iter().filter(|(_, applies_to, _)| policy.contains(applies_to)) {
+        // A negative limit is none.
+        let kept = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
+        if inherited.map(kept) < default(key).and_then(|text| text.parse().ok()).map(kept) {
+            keys.push(key);
+        }
+    }
+    for key in keys {
+        let Some(value) = default(key).filter(|_| !plan.configs.contains_key(key)) else { continue };
+        plan.configs.insert(key.to_owned(), value.to_owned());
+        plan.notes.push(format!(
+            "{key} is set to {value}, as at the source: the destination's default may keep less."
+        ));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,6 +155,32 @@ mod tests {
         assert_eq!(
             planned("cleanup.policy=none min.insync.replicas=3 retention.ms=-7 segment.bytes=1000", true),
             "cleanup.policy= min.insync.replicas=2 retention.ms=-1 segment.bytes=1048576"
+        );
+    }
+
+    #[test]
+    fn a_default_of_the_destination_that_keeps_less_is_not_inherited() {
+        let pairs = |text: &str| -> BTreeMap<String, String> {
+            let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+            pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        };
+        let kept = |configs: &str, broker: &str| {
+            let mut plan = plan(&SourceTopic { configs: pairs(configs), ..Default::default() }, 1, false);
+            keep_records(&mut plan, &pairs(broker));
+            plan.configs
+        };
+        let usual = "log.cleanup.policy=delete log.cleaner.delete.retention.ms=86400000 log.retention.bytes=-1 \
+                     log.retention.hours=168";
+        let with = |more: &str| format!("{usual} {more}");
+        assert_eq!(kept("", usual), pairs(""));
+        assert_eq!(kept("", &with("log.retention.ms=-1")), pairs(""));
+        assert_eq!(kept("", &with("log.cleanup.policy=compact")), pairs("cleanup.policy=delete"));
+        assert_eq!(kept("", &with("log.retention.minutes=5")), pairs("retention.ms=604800000"));
+        assert_eq!(kept("retention.ms=5", &with("log.retention.minutes=5")), pairs("retention.ms=5"));
+        assert_eq!(kept("", ""), pairs("cleanup.policy=delete retention.bytes=-1 retention.ms=604800000"));
+        assert_eq!(
+            kept("cleanup.policy=compact", ""),
+            pairs("cleanup.policy=compact delete.retention.ms=86400000")
         );
     }
 }
