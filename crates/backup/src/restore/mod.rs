@@ -159,11 +159,12 @@ impl Restore {
         } else {
             self.create_topics().await?;
             bytes = self.copy(observe).await?;
-            let extents = self.targets.iter().map(|(name, target)| (name.clone(), target.extent)).collect();
-            retention::raise(&admin, &extents).await?;
             // Earlier, they could slow down the restore itself.
             self.set_quotas(&admin).await?;
         }
+        // The records have aged since an interrupted release.
+        let extents = self.targets.iter().map(|(name, target)| (name.clone(), target.extent)).collect();
+        retention::raise(&admin, &extents).await?;
         self.release(bytes, observe).await?;
         let topics = self.destination.topics().await;
         let topics = topics.map_err(Error::cluster("read the settings of the restored topics"))?;

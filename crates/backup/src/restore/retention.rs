@@ -12,7 +12,7 @@ use crate::{Error, Result};
 const POLICY: &str = "cleanup.policy";
 const MS: &str = "retention.ms";
 const BYTES: &str = "retention.bytes";
-/// Records are in danger if they have less than this, and less than half of the retention period, left.
+/// Records are in danger if they have less than this, and less than half of the retention period, left. They then get at least this.
 const SOON_MS: i64 = 24 * 3_600_000;
 
 type Configs = BTreeMap<String, String>;
@@ -21,8 +21,8 @@ fn values(entries: Vec<ConfigEntry>) -> Configs {
     entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
 }
 
-/// Returns the settings with which the records live for another whole retention period, if the effective ones would delete some
-/// soon. `extent` has the topic's oldest batch and the size of its largest partition.
+/// Returns the settings with which the records live for another retention period, and at least a day, if the effective ones would
+/// delete some soon. `extent` has the topic's oldest batch and the size of its largest partition.
 pub(super) fn raised(effective: &Configs, extent: Extent, now_ms: i64) -> Vec<(&'static str, i64)> {
     if effective.get(POLICY).is_some_and(|policy| !policy.contains("delete")) {
         return Vec::new();
@@ -30,7 +30,8 @@ pub(super) fn raised(effective: &Configs, extent: Extent, now_ms: i64) -> Vec<(&
     let limit = |key| effective.get(key)?.trim().parse::<i64>().ok().filter(|limit| *limit >= 0);
     let by_time = limit(MS).zip(extent.oldest_ms).and_then(|(limit, oldest_ms)| {
         let age = now_ms.saturating_sub(oldest_ms);
-        (limit.saturating_sub(age) < SOON_MS.min(limit / 2)).then(|| (MS, limit.saturating_add(age)))
+        (limit.saturating_sub(age) < SOON_MS.min(limit / 2))
+            .then(|| (MS, limit.max(SOON_MS).saturating_add(age)))
     });
     let size = i64::try_from(extent.bytes).unwrap_or(i64::MAX);
     let by_size = limit(BYTES).filter(|limit| size > limit - limit / 10);
@@ -102,6 +103,7 @@ mod tests {
         assert_eq!(raise(&week, 5, 6 * DAY + 1), [(MS, 13 * DAY + 1)]);
         assert_eq!(raise(&week, 5, 30 * DAY), [(MS, 37 * DAY)]);
         assert_eq!(raise(&[(MS, "60000")], 5, 1_000), []);
+        assert_eq!(raise(&[(MS, "1000")], 5, 3 * DAY), [(MS, 4 * DAY)]);
         assert_eq!(raise(&[(MS, "-1")], 5, 30 * DAY), []);
         assert_eq!(raise(&[(MS, "1"), (POLICY, "compact")], 5, DAY), []);
         assert_eq!(raise(&[(BYTES, "1000")], 900, DAY), []);
