@@ -20,6 +20,7 @@ use crate::walk::{Entries, READS_AHEAD};
 use crate::{Error, ErrorKind, Gap, Key, Result, format_time};
 
 const MAX_CHECKPOINT_INTERVAL: u64 = 4096;
+const SEARCHED_CHECKPOINTS: usize = 1_024;
 /// Blocks with less than this between them are read with one request.
 const SKIPPED_BYTES: usize = 1 << 20;
 
@@ -235,12 +236,41 @@ impl Backup {
 
     /// Returns the state after the manifests whose numbers are below `end`.
     pub(crate) async fn state_before(&self, end: u64) -> Result<State> {
+        self.replay(end, |_| {}).await
+    }
+
+    /// Returns the time of the last point before the manifest `end` that has such a topic. It searches about a week, and finds a
+    /// topic that was in no checkpoint only among the latest manifests.
+    pub(crate) async fn last_point_with(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        mut end: u64,
+    ) -> Result<Option<i64>> {
+        let has = |state: &State| state.point.topics.keys().any(|name| is_wanted(name));
+        let (mut found, oldest) = (None, self.manifests().start);
+        for period in 0..SEARCHED_CHECKPOINTS {
+            let Some(last) = end.checked_sub(1).filter(|last| *last >= oldest && found.is_none()) else {
+                break;
+            };
+            let first = oldest.max(last - last % self.descriptor.checkpoint_interval);
+            if period < 2 || has(&self.state_before(first + 1).await?) {
+                self.replay(end, |state| found = state.point.time_ms().filter(|_| has(state)).or(found))
+                    .await?;
+            }
+            end = first;
+        }
+        Ok(found)
+    }
+
+    /// Like [`Backup::state_before`], and visits each state since the last checkpoint or the floor.
+    async fn replay(&self, end: u64, mut visit: impl FnMut(&State)) -> Result<State> {
         let Some(last) = end.checked_sub(1) else { return Ok(State::default()) };
         let (mut state, mut previous) = (State::default(), None);
         let mut numbers = last - last % self.descriptor.checkpoint_interval..end;
         if let Some((number, _)) = self.floor.as_ref().filter(|(_, floor)| floor.manifest >= numbers.start) {
             let (floor, _) = self.read::<Floor>(Name::Floor(*number)).await?;
             state.apply(floor.state);
+            visit(&state);
             (numbers.start, previous) = (floor.manifest.saturating_add(1), Some(floor.manifest_hash));
         }
         let mut reads = VecDeque::new();
@@ -252,6 +282,7 @@ impl Backup {
             let (manifest, hash) = read.await?;
             check_link(number, previous.replace(hash), &manifest.previous)?;
             state.apply(manifest.changes);
+            visit(&state);
         }
     }
 

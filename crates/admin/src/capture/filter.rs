@@ -10,11 +10,14 @@ const NEVER: [&str; 5] =
     [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state", "__remote_log_metadata", "__cluster_metadata"];
 const MIRROR_PREFIX: &str = "__ottla_mirror.";
 
+/// A regular expression, with its text.
+type Pattern = (String, JavaPattern);
+
 /// Selects topics by name. The coordinators' topics and those of tiered storage and mirrors are never selected.
 #[derive(Debug, Clone, Default)]
 pub struct TopicFilter {
-    include: Option<Vec<JavaPattern>>,
-    exclude: Vec<JavaPattern>,
+    include: Option<Vec<Pattern>>,
+    exclude: Vec<Pattern>,
     always: Option<String>,
 }
 
@@ -37,16 +40,22 @@ impl TopicFilter {
 
     /// Returns whether the topic is selected. A pattern that exceeds its cost limit for the name counts as a match.
     pub fn matches(&self, name: &str) -> bool {
-        let any = |patterns: &[JavaPattern]| patterns.iter().any(|it| it.matches(name).unwrap_or(true));
+        let any = |patterns: &[Pattern]| patterns.iter().any(|(_, it)| it.matches(name).unwrap_or(true));
         !NEVER.contains(&name)
             && !name.starts_with(MIRROR_PREFIX)
             && (self.always.as_deref() == Some(name)
                 || self.include.as_deref().map_or(!name.starts_with("__"), any) && !any(&self.exclude))
     }
+
+    /// Returns the patterns of `include` that match none of the names, as a mistyped one does.
+    pub fn unmatched<'a>(&self, names: impl Iterator<Item = &'a String> + Clone) -> Vec<&str> {
+        let is_used = |pattern: &JavaPattern| names.clone().any(|name| pattern.matches(name).unwrap_or(true));
+        self.include.iter().flatten().filter(|(_, it)| !is_used(it)).map(|(text, _)| text.as_str()).collect()
+    }
 }
 
 /// A comma inside brackets, as in `a{1,3}`, belongs to its pattern.
-fn compile(list: &str) -> Result<Vec<JavaPattern>> {
+fn compile(list: &str) -> Result<Vec<Pattern>> {
     let (mut depth, mut is_escaped) = (0_usize, false);
     let patterns = list.split(|letter| {
         if std::mem::take(&mut is_escaped) {
@@ -62,6 +71,7 @@ fn compile(list: &str) -> Result<Vec<JavaPattern>> {
     });
     let compile = |pattern: &str| {
         JavaPattern::new(pattern)
+            .map(|compiled| (pattern.to_owned(), compiled))
             .map_err(|why| Error::failed(format!("invalid topic pattern {pattern}: {why}")))
     };
     patterns.map(str::trim).filter(|pattern| !pattern.is_empty()).map(compile).collect()

@@ -1,7 +1,7 @@
 //! Restores a point into a cluster. Its progress is the destination's logs and import states, so it survives a kill at any step.
 
 mod existing;
-mod plan;
+pub(crate) mod plan;
 pub(crate) mod read;
 mod retention;
 

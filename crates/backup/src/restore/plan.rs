@@ -76,6 +76,26 @@ fn owner_prefix(backup: &Backup, options: &RestoreOptions) -> String {
     format!("restore.{}.", &digest(selection.to_string().as_bytes())[..16])
 }
 
+/// Fails if a pattern matches no topic of the point. It is mistyped, or its topic was deleted before the point.
+pub(crate) async fn check_patterns(
+    backup: &Backup,
+    manifest: u64,
+    saved: &SavedPoint,
+    topics: &str,
+) -> Result<()> {
+    let filter = TopicFilter::new(Some(topics), None).map_err(Error::refused)?;
+    let Some(pattern) = filter.unmatched(saved.topics.keys()).into_iter().next() else { return Ok(()) };
+    let filter = TopicFilter::new(Some(pattern), None).map_err(Error::refused)?;
+    let next = match backup.last_point_with(|name| filter.matches(name), manifest).await {
+        Ok(Some(time_ms)) => format!("add --at {}, the last point that has one", format_time(time_ms)),
+        Ok(None) | Err(_) => "compare it with ottla backup list, or try an earlier --at".to_owned(),
+    };
+    let time = format_time(saved.time_ms().unwrap_or_default());
+    Err(Error::refused(format_args!(
+        "the restore point {time} has no topic that matches {pattern}; nothing was changed\n    next: {next}"
+    )))
+}
+
 /// Returns the names in the backup by the names in the destination.
 pub(super) fn select(saved: &SavedPoint, options: &RestoreOptions) -> Result<BTreeMap<String, String>> {
     let filter = options.topics.as_deref().map(|topics| TopicFilter::new(Some(topics), None)).transpose();
@@ -130,6 +150,9 @@ impl Restore {
         };
         let saved = backup.state_before(manifest + 1).await?.point;
         let head = saved.head.clone().ok_or_else(|| Error::refused("the manifest has no restore point"))?;
+        if let Some(topics) = &options.topics {
+            check_patterns(backup, manifest, &saved, topics).await?;
+        }
         let mut restore = Restore {
             backup: backup.clone(),
             cluster: cluster.clone(),

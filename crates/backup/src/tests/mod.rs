@@ -363,3 +363,17 @@ fn times_and_metrics_have_their_standard_forms() {
     );
     assert!(Monitor::new("a\"b", |_| {}).is_err());
 }
+
+#[tokio::test]
+async fn a_restore_refuses_a_pattern_without_a_topic_and_names_its_last_point() {
+    let backup = Backup::open(&reader(&stored(None, &accidents()).await), None).await.unwrap();
+    let manifest = backup.find(None).await.unwrap().manifest;
+    let saved = backup.state_before(manifest + 1).await.unwrap().point;
+    let checked =
+        async |topics| crate::restore::plan::check_patterns(&backup, manifest, &saved, topics).await;
+    checked("ord.*").await.unwrap();
+    assert!(checked("orders,paymnts").await.unwrap_err().to_string().contains("matches paymnts"));
+    assert!(
+        checked("scratch").await.unwrap_err().to_string().contains(&format!("--at {}", format_time(40_000)))
+    );
+}
