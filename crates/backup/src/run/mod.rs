@@ -2,6 +2,7 @@
 
 pub(crate) mod monitor;
 mod recorder;
+mod selection;
 pub(crate) mod source;
 pub(crate) mod writer;
 
@@ -24,6 +25,7 @@ use crate::task::{Task, finish};
 use crate::{Backup, Error, ErrorKind, Key, Result};
 use monitor::Monitor;
 use recorder::{Recorder, Update};
+use selection::Selection;
 use source::{ClusterSource, Source};
 use writer::{Writer, upload};
 
@@ -184,6 +186,7 @@ pub(crate) async fn copy(
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
     let mut recorder = Recorder::new(&writer.state, &options.schemas_topic);
+    let mut selection = Selection::new(options)?;
     let mut pipeline = Pipeline {
         backup: writer.backup.clone(),
         monitor: monitor.clone(),
@@ -232,6 +235,11 @@ pub(crate) async fn copy(
                 };
                 if matches!(event, CaptureEvent::Point(_)) {
                     recorder.access = source.access();
+                } else if let CaptureEvent::Topics(topics) = &event {
+                    match selection.check(topics, &recorder) {
+                        Ok(warnings) => warnings.iter().for_each(|warning| monitor.log(warning)),
+                        Err(error) => break Err(error),
+                    }
                 }
                 // After an error here, the recorder's pack is incomplete and must not be stored.
                 let effects = recorder.handle(event, now_ms())?;

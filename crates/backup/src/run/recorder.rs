@@ -95,6 +95,10 @@ impl Recorder {
         &self.tails
     }
 
+    pub(crate) fn point_ms(&self) -> Option<i64> {
+        self.point_ms
+    }
+
     pub(crate) fn handle(&mut self, event: CaptureEvent, now_ms: i64) -> Result<Effects> {
         let mut effects = Effects::default();
         match event {

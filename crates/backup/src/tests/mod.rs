@@ -15,7 +15,7 @@ use crate::run::writer::Writer;
 use crate::{Backup, Key, Monitor, RunOptions, format_time};
 use support::{
     Contents, Moment, back_up, check, copy_of, history, objects, open_writer, options, reader, replay,
-    restore,
+    replay_with, restore,
 };
 
 fn key() -> Option<Key> {
@@ -376,4 +376,23 @@ async fn a_restore_refuses_a_pattern_without_a_topic_and_names_its_last_point() 
     assert!(
         checked("scratch").await.unwrap_err().to_string().contains(&format!("--at {}", format_time(40_000)))
     );
+}
+
+#[tokio::test]
+async fn a_run_reports_the_topics_that_it_does_not_copy() {
+    let (objects, (sender, lines)) = (reader(&Contents::default()), std::sync::mpsc::channel());
+    let monitor = Monitor::new("test", move |line| _ = sender.send(line.to_owned())).unwrap();
+    let mut options = RunOptions { topics: Some("orders,scratch,paymnts".to_owned()), ..options(None) };
+    let moments = accidents();
+    replay_with(open_writer(&objects, &options).await.unwrap(), &moments, &options, &monitor).await.unwrap();
+    let log = lines.try_iter().collect::<Vec<_>>().join("\n");
+    assert_eq!(log.matches("matches paymnts").count(), 1, "{log}");
+    assert!(log.contains(&format!("scratch; restore them with --at {}", format_time(40_000))), "{log}");
+
+    options.once = true;
+    let (writer, nothing) =
+        (open_writer(&objects, &options).await.unwrap(), Moment { time_ms: 90_000, ..Moment::default() });
+    let error = replay_with(writer, &[nothing], &options, &monitor).await.unwrap_err();
+    assert!(error.to_string().contains("no topic to copy"));
+    assert_eq!(check(&objects, None, &moments).await, times(&moments));
 }

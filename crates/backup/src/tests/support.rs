@@ -293,13 +293,19 @@ pub(super) async fn open_writer(objects: &Objects, options: &RunOptions) -> Resu
 }
 
 pub(super) async fn replay(writer: Writer, moments: &[Moment]) -> Result<()> {
+    replay_with(writer, moments, &options(None), &Monitor::new("test", |_| {})?).await
+}
+
+pub(super) async fn replay_with(
+    writer: Writer,
+    moments: &[Moment],
+    options: &RunOptions,
+    monitor: &Arc<Monitor>,
+) -> Result<()> {
     let (stop, stopped) = oneshot::channel();
     let moments = moments.iter().cloned().collect();
     let source = Replay { moments, has_sent_topics: false, positions: BTreeMap::new(), stop: Some(stop) };
-    crate::run::copy(writer, source, &options(None), &Monitor::new("test", |_| {})?, async {
-        _ = stopped.await
-    })
-    .await
+    crate::run::copy(writer, source, options, monitor, async { _ = stopped.await }).await
 }
 
 pub(super) async fn back_up(objects: &Objects, key: Option<Key>, moments: &[Moment]) -> Result<()> {
