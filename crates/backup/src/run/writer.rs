@@ -27,6 +27,10 @@ use crate::{Backup, Error, ErrorKind, Result};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of manifests after which the oldest object is looked up again.
+const DESCRIPTOR_CHECKS: u64 = 4;
+const EMPTIED: &str = "the backup cannot be restored, because the store was emptied or unmounted, or a lifecycle rule deletes \
+                       its objects; repair that, or use another URL";
 
 pub(crate) struct Writer {
     /// Its `end` is the number of the next manifest.
@@ -212,6 +216,10 @@ impl Writer {
     /// Writes the next manifest. After an error, the writer must not be used again.
     pub(crate) async fn commit(&mut self, update: Update, is_last: bool) -> Result<()> {
         let number = self.backup.end;
+        if number.is_multiple_of(DESCRIPTOR_CHECKS) || is_last {
+            let found = persist(&self.monitor, || self.backup.get(DESCRIPTOR)).await;
+            found.map_err(|error| error.if_damage(EMPTIED))?;
+        }
         let mut counters = self.state.counters;
         counters.next_copy = counters.next_copy.max(update.next_copy);
         counters.gaps += update.gaps.len() as u64;

@@ -396,3 +396,16 @@ async fn a_run_reports_the_topics_that_it_does_not_copy() {
     assert!(error.to_string().contains("no topic to copy"));
     assert_eq!(check(&objects, None, &moments).await, times(&moments));
 }
+
+#[tokio::test]
+async fn a_run_fails_once_its_store_is_emptied() {
+    let contents = Contents::default();
+    let mut writer = open_writer(&reader(&contents), &RunOptions::default()).await.unwrap();
+    contents.lock().clear();
+    for _ in 0..8 {
+        if let Err(error) = writer.commit(Default::default(), false).await {
+            return assert!(error.to_string().contains("cannot be restored"), "{error}");
+        }
+    }
+    panic!("the run goes on");
+}
