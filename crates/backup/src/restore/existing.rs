@@ -7,11 +7,16 @@ use ottla_admin::import::{Destination, DestinationTopic};
 use ottla_client::{Cluster, TopicPartition};
 use ottla_import::command::{Command, Report, Request};
 use ottla_import::{EPOCH_JUMP, ImportState, PartitionId, PartitionPoint, Phase, TopicChange};
-use ottla_protocol::messages::OffsetForLeaderEpochRequest;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
+use ottla_protocol::wire::Records;
+use ottla_records::Entry;
+use uuid::Uuid;
 
+use crate::format::frame::digest;
 use crate::{Error, ErrorKind, Result};
 
 /// The time that the leaders get to learn that a topic is read-only.
@@ -78,6 +83,61 @@ pub(super) async fn is_released_at(
         ends.get(&index).is_some_and(|end| (*end).max(point.log_start) == point.end_offset)
     };
     Ok((0..).zip(points).all(matches))
+}
+
+/// Returns whether a client has written to a released topic. The release's markers have much older leader epochs.
+pub(super) fn has_later_records(reports: &[Report]) -> bool {
+    reports
+        .iter()
+        .any(|report| report.last_epoch.is_some_and(|epoch| epoch > report.leader_epoch - EPOCH_JUMP))
+}
+
+/// Identifies a batch.
+#[derive(Debug)]
+pub(super) struct Fingerprint {
+    hash: String,
+    /// What the cleaner changes: the last offset of the batch at an offset, the number of records and the delete horizon.
+    shape: (i64, Option<(i32, Option<i64>)>),
+}
+
+impl Fingerprint {
+    /// Returns that of the first batch.
+    pub(super) fn of(batches: &[u8]) -> Option<Fingerprint> {
+        let entry = Entry::parse(batches).ok()?;
+        let header = entry.as_batch().map(|batch| (batch.count, batch.delete_horizon()));
+        Some(Fingerprint { hash: digest(entry.bytes()), shape: (entry.last_offset(), header) })
+    }
+
+    pub(super) fn may_be(&self, original: &Fingerprint, is_compacted: bool) -> bool {
+        self.hash == original.hash || is_compacted && self.shape != original.shape
+    }
+}
+
+/// Reads the destination's batch at an offset.
+pub(super) async fn batch_at(
+    cluster: &Cluster,
+    at: TopicPartition,
+    topic_id: Uuid,
+    offset: i64,
+) -> Result<Fingerprint> {
+    let action = format!("compare the existing topic {} with the backup", at.topic);
+    let partition = FetchPartition {
+        partition: at.partition,
+        fetch_offset: offset,
+        partition_max_bytes: 1,
+        ..Default::default()
+    };
+    let topics = vec![FetchTopic { topic: at.topic.to_string(), topic_id, partitions: vec![partition] }];
+    let request =
+        FetchRequest { max_wait_ms: 5_000, min_bytes: 1, max_bytes: 1, topics, ..Default::default() };
+    let leaders = cluster.leaders(&[at]).await.map_err(Error::cluster(&action))?;
+    let leader = leaders.into_values().next().ok_or("it has no leader").map_err(Error::cluster(&action))?;
+    let response = cluster.node(leader, &request).await.map_err(Error::cluster(&action))?;
+    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let found = data.and_then(|data| Fingerprint::of(data.records.as_ref().and_then(Records::as_bytes)?));
+    found
+        .ok_or("its leader has returned no batch; that needs READ on the topic")
+        .map_err(Error::cluster(&action))
 }
 
 /// Makes an empty topic read-only and moves it to the phase `Copying`. If a record arrives first, it makes the topic an ordinary

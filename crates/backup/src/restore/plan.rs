@@ -6,13 +6,14 @@ use ottla_admin::capture::{SourceTopic, TopicFilter};
 use ottla_admin::import::{Destination, DestinationTopic};
 use ottla_base::clock::now_ms;
 use ottla_base::uuid_text;
-use ottla_client::Cluster;
+use ottla_client::{Cluster, TopicPartition};
 use ottla_import::{Phase, Point, TopicPoint};
 use serde::Serialize;
 
-use super::existing::{inspect, is_empty, is_released_at};
-use super::read::{Extent, measure};
+use super::existing::{Fingerprint, batch_at, has_later_records, inspect, is_empty, is_released_at};
+use super::read::{Extent, Reader, measure};
 use super::{Restore, RestoreOptions, Target, retention};
+use crate::coverage::Coverage;
 use crate::format::frame::digest;
 use crate::format::state::SavedPoint;
 use crate::{Backup, Error, Result, format_time};
@@ -196,7 +197,7 @@ impl Restore {
         if others > 0 {
             self.plan.left_out.push(format!("{others} topic(s) that do not match --topics"));
         }
-        let mut refusals = Vec::new();
+        let (mut refusals, mut released) = (Vec::new(), BTreeMap::new());
         for (name, source_name) in names {
             let (target, point) = self.target(source_name, existing.remove(&name), options)?;
             let problem = match &target.existing {
@@ -211,7 +212,14 @@ impl Restore {
                     let is_released =
                         is_released_at(&self.cluster, &name, &reports, &point.partitions).await?;
                     if is_released && (was_copied || phase.is_none()) {
-                        self.plan.restored_already.push(name);
+                        if has_later_records(&reports) {
+                            self.plan.left_out.push(format!(
+                                "the topic {name}, which keeps the records that were written after its restore; to undo \
+                                 them, delete it and restore it again"
+                            ));
+                        }
+                        self.plan.restored_already.push(name.clone());
+                        released.insert(name, (target, point));
                         continue;
                     } else if !is_empty(&reports) {
                         Some("has records".to_owned())
@@ -247,6 +255,15 @@ impl Restore {
                 }
             }
         }
+        if !released.is_empty() && phase <= Some(Phase::Copying) {
+            let others = self.other_records(&released).await?;
+            refusals.extend(
+                others.iter().map(|name| format!("the topic {name} has other records than the backup")),
+            );
+            let what =
+                "the groups' offsets in the topics that were restored already; they keep their current ones";
+            self.plan.left_out.push(what.to_owned());
+        }
         if !refusals.is_empty() {
             return Err(Error::refused(format_args!(
                 "{}; nothing was changed\n    next: delete the topic, restore it beside itself with --rename OLD=NEW, or \
@@ -260,6 +277,41 @@ impl Restore {
             )));
         }
         Ok(())
+    }
+
+    /// Returns the topics that were released at the point's offsets, but from another topic. It compares one last batch of each.
+    async fn other_records(&self, released: &BTreeMap<String, (Target, TopicPoint)>) -> Result<Vec<String>> {
+        let mut needed = Coverage::default();
+        for (name, (target, point)) in released {
+            let mut partitions = (0..).zip(&point.partitions);
+            let Some((index, last)) = partitions.find(|(_, it)| it.log_start < it.end_offset) else {
+                continue;
+            };
+            let lineage = &self.saved.partitions[&(target.source_name.clone(), index)].lineage;
+            needed.add(&(name.clone(), index), lineage, last.end_offset - 1..last.end_offset);
+        }
+        let (mut reader, mut others) = (Reader::new(&self.backup, self.manifest + 1, needed), Vec::new());
+        while let Some(chunks) = reader.next().await? {
+            for chunk in chunks {
+                let (name, index) = chunk.partition;
+                let Some(topic) = &released[&name].0.existing else { continue };
+                let found = batch_at(
+                    &self.cluster,
+                    TopicPartition::new(name.as_str(), index),
+                    topic.id,
+                    chunk.end - 1,
+                )
+                .await?;
+                let is_compacted =
+                    topic.configs.get("cleanup.policy").is_some_and(|it| it.contains("compact"));
+                if !Fingerprint::of(&chunk.batches)
+                    .is_some_and(|original| found.may_be(&original, is_compacted))
+                {
+                    others.push(name);
+                }
+            }
+        }
+        Ok(others)
     }
 
     fn target(

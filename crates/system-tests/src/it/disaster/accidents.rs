@@ -18,10 +18,11 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 5] = [
+    let tests: [(&str, &str, Test); 6] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
+        ("again", "a restore tells an existing topic from the one that it has restored", existing_topics),
         ("retention", "retention spares restored old records", old_records),
         (
             "mirror",
@@ -134,6 +135,24 @@ fn gap(lab: &Lab) -> Result<()> {
     ensure_values(&source, "after", &["kept"])?;
     ensure!(Log::bounds(&source, "after", 0)?.end == 3, "the record after the gap has another offset");
     Ok(())
+}
+
+fn existing_topics(lab: &Lab) -> Result<()> {
+    let nodes = lab.cluster("source", Software::Ottla, 1)?;
+    write_topic(&nodes, "orders", &[], &["order"])?;
+    write_topic(&nodes, "payments", &[], &["payment"])?;
+    lab.succeeds(&format!("backup run {} --to URL --once", at(&nodes)))?;
+    let restore = |topic: &str| {
+        format!("restore --from URL {} --topics {topic} --rename {topic}=copy --yes", at(&nodes))
+    };
+    lab.succeeds(&restore("orders"))?;
+    lab.fails(&restore("payments"), "other records")?;
+    let has_note =
+        || lab.succeeds(&restore("orders")).map(|output| output.contains("written after its restore"));
+    ensure!(!has_note()?, "the restore reports records that no client has written");
+    write(&nodes, "copy", &["later"])?;
+    ensure!(has_note()?, "the restore does not report the later records");
+    ensure_values(&nodes, "copy", &["order", "later"])
 }
 
 fn old_records(lab: &Lab) -> Result<()> {

@@ -71,7 +71,7 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Outcome {
     if !is_text {
         println!("{}", json(&Report { plan: &plan, executed: arguments.yes, retention_commands }));
     } else if plan.topics.is_empty() && !plan.restored_already.is_empty() {
-        println!("\neverything was restored to {} already", plan.time);
+        println!("\nno topic was changed: they were restored to {} earlier", plan.time);
     } else if !arguments.yes {
         println!("\nnothing was changed\n    next: the same command with --yes");
     } else {
