@@ -119,6 +119,8 @@ pub struct Restore {
     owner: String,
     /// The point in the backup, without the ACLs and quotas that are left out.
     saved: SavedPoint,
+    /// Whether the source had ACLs, or may have had some.
+    has_acls: bool,
     /// The topics and the point, with the destination's names.
     targets: BTreeMap<String, Target>,
     point: Point,

@@ -169,6 +169,7 @@ impl Restore {
                 resumes: resumed.is_some(),
                 ..Plan::default()
             },
+            has_acls: saved.access.acls.as_ref().is_none_or(|acls| !acls.is_empty()),
             saved,
         };
         (restore.point.time_ms, restore.point.next_producer_id) = (head.time_ms, head.next_producer_id);
@@ -221,8 +222,17 @@ impl Restore {
                         self.plan.restored_already.push(name.clone());
                         released.insert(name, (target, point));
                         continue;
-                    } else if !is_empty(&reports) {
+                    } else if reports.iter().any(|report| report.log_start < report.end_offset) {
                         Some("has records".to_owned())
+                    } else if !is_empty(&reports) {
+                        Some("has had records, and its offsets cannot be used again".to_owned())
+                    } else if let Some(factor) =
+                        options.replication_factor.filter(|it| *it != topic.replication_factor)
+                    {
+                        Some(format!(
+                            "exists with the replication factor {}, not {factor}",
+                            topic.replication_factor
+                        ))
                     } else if topic.partitions > target.plan.partitions {
                         Some(format!(
                             "has {} partitions, and the backup {}",
@@ -420,6 +430,20 @@ impl Restore {
             }
             if target.existing.is_some() && target.phase().is_none() {
                 changes.push("the existing empty topic is used, with the backup's settings".to_owned());
+            }
+            let (factor, planned) =
+                (target.existing.as_ref().map(|it| it.replication_factor), target.plan.replication_factor);
+            if let Some(factor) = factor.filter(|factor| *factor < planned) {
+                changes.push(format!(
+                    "it keeps the replication factor {factor} of the existing topic instead of {planned}; delete that topic \
+                     first, or add replicas afterwards"
+                ));
+            }
+            if target.source_name != *name && self.has_acls {
+                changes.push(format!(
+                    "the ACLs of {} do not apply to it; check who may read it",
+                    target.source_name
+                ));
             }
             let points = self.point.topics.get(name).into_iter().flat_map(|topic| &topic.partitions);
             self.plan.topics.push(PlannedTopic {

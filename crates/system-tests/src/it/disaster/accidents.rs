@@ -18,11 +18,12 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 6] = [
+    let tests: [(&str, &str, Test); 7] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
         ("again", "a restore tells an existing topic from the one that it has restored", existing_topics),
+        ("emptied", "a restore explains why it cannot use an empty topic as it is", empty_topics),
         ("retention", "retention spares restored old records", old_records),
         (
             "mirror",
@@ -153,6 +154,21 @@ fn existing_topics(lab: &Lab) -> Result<()> {
     write(&nodes, "copy", &["later"])?;
     ensure!(has_note()?, "the restore does not report the later records");
     ensure_values(&nodes, "copy", &["order", "later"])
+}
+
+fn empty_topics(lab: &Lab) -> Result<()> {
+    let nodes = lab.cluster("source", Software::Ottla, 2)?;
+    write_topic(&nodes, "orders", &[], &["order"])?;
+    lab.succeeds(&format!("backup run {} --to URL --once", at(&nodes)))?;
+    let restore = format!("restore --from URL {}", at(&nodes));
+    log::leader(&nodes, "orders", 0)?.delete_records("orders", 1)?;
+    lab.fails(&restore, "has had records")?;
+    Client::connect(nodes.ports()[0])?.create_topic("single", Layout::On(&[1]), &[])?;
+    nodes.whole("single")?;
+    lab.fails(&format!("{restore} --rename orders=single --replication-factor 2"), "replication factor 1")?;
+    let plan = lab.succeeds(&format!("{restore} --rename orders=single"))?;
+    ensure!(plan.contains("keeps the replication factor 1"), "the plan is {plan}");
+    Ok(())
 }
 
 fn old_records(lab: &Lab) -> Result<()> {

@@ -151,7 +151,11 @@ fn backup(lab: &Lab) -> Result<()> {
     lab.succeeds(&restore)?;
     drill::verify(&original, &restored.nodes, &Snapshot::of_copy(&restored.nodes)?, &acknowledged)?;
     ensure!(!restored.has_acls_of(lab, "reader")?, "the ACLs were restored without --acls");
-    lab.succeeds(&format!("{restore} --acls --topics {PROBES} --rename {PROBES}=again"))?;
+    let plan = lab.succeeds(&format!("{restore} --acls --topics {PROBES} --rename {PROBES}=again"))?;
+    ensure!(
+        plan.contains("do not apply to it"),
+        "the plan does not mention the renamed topic's ACLs: {plan}"
+    );
     ensure!(restored.has_acls_of(lab, "reader")?, "--acls has not restored the ACLs");
     Ok(())
 }
