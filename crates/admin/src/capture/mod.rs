@@ -197,4 +197,9 @@ impl Capture {
     pub fn obstacle(&self) -> Option<String> {
         self.shared.read(State::obstacle)
     }
+
+    /// Returns why the coordinators' topics cannot be read. Points then have only the groups that the principal may describe.
+    pub fn hidden_coordinators(&self) -> Option<String> {
+        self.shared.read(State::hidden)
+    }
 }

@@ -36,6 +36,8 @@ pub(crate) struct ClusterSource {
     capture: Capture,
     /// `None` until the first reads have ended.
     access: watch::Receiver<Option<Access>>,
+    /// It is taken to report hidden coordinators once.
+    monitor: Option<Arc<Monitor>>,
     _tasks: [Task<()>; 2],
 }
 
@@ -53,14 +55,29 @@ impl ClusterSource {
             Task::spawn(poll_access(Admin::new(cluster), sender, monitor.clone())),
             Task::spawn(keep_reporting(Admin::new(cluster), monitor.clone())),
         ];
-        ClusterSource { capture: Capture::start(cluster, options), access, _tasks: tasks }
+        ClusterSource {
+            capture: Capture::start(cluster, options),
+            access,
+            monitor: Some(monitor.clone()),
+            _tasks: tasks,
+        }
     }
 }
 
 impl Source for ClusterSource {
     async fn next(&mut self) -> Result<CaptureEvent> {
         _ = self.access.wait_for(Option::is_some).await;
-        self.capture.next().await.map_err(Error::cluster("read the cluster"))
+        let event = self.capture.next().await.map_err(Error::cluster("read the cluster"))?;
+        if matches!(event, CaptureEvent::Point(_))
+            && let Some(why) = self.capture.hidden_coordinators()
+            && let Some(monitor) = self.monitor.take()
+        {
+            monitor.log(&format!(
+                "{why}; restore points have only the topics and groups that the principal may describe, and need a moment \
+                 without open transactions; for a complete backup, allow READ on all topics"
+            ));
+        }
+        Ok(event)
     }
 
     fn seek(&mut self, partition: &PartitionId, resume: Option<Resume>) {

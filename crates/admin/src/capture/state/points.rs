@@ -102,6 +102,10 @@ impl State {
         !self.is_valid(plan) || (self.tracker.waiting_surveys() == 0 && self.tracker.obstacle().is_some())
     }
 
+    pub(in crate::capture) fn hidden(&self) -> Option<String> {
+        self.hidden.clone()
+    }
+
     /// Returns the time by which the next point is late.
     pub(in crate::capture) fn overdue(&self) -> Duration {
         self.point_at.elapsed().saturating_sub(self.point_interval)

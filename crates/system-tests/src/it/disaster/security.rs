@@ -220,6 +220,7 @@ fn hidden(lab: &Lab) -> Result<()> {
     ensure!(drill::points(lab)?.is_empty(), "there is a restore point while a transaction may be committing");
     client.end_transaction(&transaction, true)?;
     drill::wait_for_point(lab, &mut backup)?;
+    ensure!(backup.tail().contains("only the topics and groups"), "there is no warning{}", backup.tail());
     backup.stop()?;
 
     let (original, nodes) =
