@@ -217,7 +217,9 @@ async fn every_bit_of_an_object_is_checked_and_encryption_hides_the_contents() {
             crate::fuzz(bytes);
         }
         let shows = |text: &[u8]| all.values().any(|bytes| bytes.windows(text.len()).any(|it| it == text));
-        assert_eq!([shows(b"first order"), shows(b"manifest_hash")], [key.is_none(); 2]);
+        assert_eq!(shows(b"first order"), key.is_none());
+        // Compression may hide it too, depending on the hash.
+        assert!(key.is_none() || !shows(b"manifest_hash"));
     }
 }
 
