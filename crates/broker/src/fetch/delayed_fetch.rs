@@ -117,8 +117,10 @@ impl DelayedFetch {
                         cold_bytes += max_bytes.max(1);
                     }
                     retry.record(obstacle);
-                    // A follower must not get a high watermark before its log has been checked for divergence.
-                    if self.params.replica().is_some() { Err(NOT_READ) } else { Ok(partition.empty_read()) }
+                    // A follower must not get a high watermark before its log has been checked for divergence. A backup or a
+                    // mirror requests the same check with its last fetched epoch, which consumers do not send.
+                    let needs_check = self.params.replica().is_some() || requested.fetch.last_epoch.is_some();
+                    if needs_check { Err(NOT_READ) } else { Ok(partition.empty_read()) }
                 }
             };
             self.read_result(requested, partition, read, pass)
