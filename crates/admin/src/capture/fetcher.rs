@@ -15,7 +15,7 @@ use ottla_protocol::wire::Records;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::readings::{self, EARLIEST, LATEST};
-use super::session::Session;
+use super::session::{SESSIONLESS, Session};
 use super::shared::Shared;
 use super::state::{FetchInfo, Lane, NextStep, State, Wanted};
 use crate::links::{Attempt, Link, error_code, failure, rejected};
@@ -121,11 +121,16 @@ impl Fetcher {
             return None;
         }
         let is_short = self.session.has_additions() || !self.paused.is_empty() || state.is_unsettled();
+        let request = self.session.request(now);
         Some(FetchRequest {
-            max_wait_ms: if is_short { SHORT_WAIT_MS } else { LONG_WAIT_MS },
+            max_wait_ms: if is_short || request.session_epoch == SESSIONLESS {
+                SHORT_WAIT_MS
+            } else {
+                LONG_WAIT_MS
+            },
             min_bytes: 1,
             max_bytes: state.max_bytes(self.lane),
-            ..self.session.request()
+            ..request
         })
     }
 
@@ -137,7 +142,7 @@ impl Fetcher {
         match error_code(response.error_code) {
             ErrorCode::None => self.session.advance(response.session_id),
             ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
-                if request.session_epoch != 0 =>
+                if request.session_epoch > 0 =>
             {
                 self.session.reset();
                 return Ok(());
@@ -153,7 +158,10 @@ impl Fetcher {
         }
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes = partitions.filter_map(|it| it.records.as_ref()).map(Records::len).sum();
-        let out_of_range = shared.update(|state| self.apply(state, &response, FetchInfo { sent_ms, bytes }));
+        // A throttled response omits partitions that have new records.
+        let is_complete = response.throttle_time_ms == 0 && request.session_epoch != SESSIONLESS;
+        let out_of_range =
+            shared.update(|state| self.apply(state, &response, FetchInfo { sent_ms, bytes }, is_complete));
         drop(response);
         if !out_of_range.is_empty() {
             self.locate(shared, link, &out_of_range).await?;
@@ -171,6 +179,7 @@ impl Fetcher {
         state: &mut State,
         response: &FetchResponse,
         info: FetchInfo,
+        is_complete: bool,
     ) -> Vec<(PartitionId, Wanted)> {
         let (mut out_of_range, mut is_shared) = (Vec::new(), false);
         for topic in &response.responses {
@@ -185,6 +194,9 @@ impl Fetcher {
                     NextStep::Locate => out_of_range.push((id.clone(), sent)),
                     next => self.follow(state, &id, next),
                 }
+                if data.high_watermark > sent.position.offset {
+                    self.session.activate(&id, Instant::now());
+                }
                 if data.records.as_ref().is_some_and(|records| !records.is_empty()) {
                     self.session.served(id);
                 }
@@ -195,8 +207,7 @@ impl Fetcher {
         }
         if !self.lane.is_coordinators {
             state.count_bytes(info.bytes);
-            // A throttled response omits partitions that have new records.
-            if response.throttle_time_ms == 0 && self.confirmed_at.elapsed() >= CONFIRM_EVERY {
+            if is_complete && self.confirmed_at.elapsed() >= CONFIRM_EVERY {
                 self.confirmed_at = Instant::now();
                 state.confirm_current(self.session.partitions(), info.sent_ms);
             }

@@ -1,18 +1,29 @@
 //! The client's side of an incremental fetch session (KIP-227), in which idle partitions cost nothing.
+//!
+//! A broker may decline a session: its cache may be full, and Ottla gives consumers none if it has an authorizer. Most requests
+//! then have only the active partitions, and all partitions are swept from time to time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_import::PartitionId;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::messages::fetch_response::FetchableTopicResponse;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::state::Wanted;
 
 const PARTITION_BYTES: i32 = 2 << 20;
+/// The epoch of a request that wants no session.
+pub(super) const SESSIONLESS: i32 = -1;
+/// The time between sweeps, for each partition. It adds to the lag of a partition that was idle.
+const SWEEP_PER_PARTITION: Duration = Duration::from_micros(25);
+/// How long a partition counts as active after its last records.
+const ACTIVE_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Session {
@@ -26,6 +37,10 @@ pub(super) struct Session {
     has_additions: bool,
     /// A full request begins after this partition. In a session, the broker rotates the partitions itself.
     last_served: Option<PartitionId>,
+    is_declined: bool,
+    swept_at: Option<Instant>,
+    /// Without a session, the partitions that have had records lately, and when.
+    active: BTreeMap<PartitionId, Instant>,
 }
 
 impl Session {
@@ -71,6 +86,23 @@ impl Session {
         self.last_served = Some(id);
     }
 
+    /// Records that the partition has records after its position.
+    pub(super) fn activate(&mut self, id: &PartitionId, now: Instant) {
+        if self.is_declined {
+            self.active.insert(id.clone(), now);
+        }
+    }
+
+    /// Returns whether a request of only the active partitions will do.
+    fn may_narrow(&mut self, now: Instant) -> bool {
+        self.active.retain(|id, at| now - *at < ACTIVE_FOR && self.partitions.contains_key(id));
+        let between_sweeps = SWEEP_PER_PARTITION * self.partitions.len() as u32;
+        self.is_declined
+            && !self.has_additions
+            && !self.active.is_empty()
+            && self.swept_at.is_some_and(|at| now - at < between_sweeps)
+    }
+
     /// Returns the name of a topic in a response.
     pub(super) fn name(&self, topic: &FetchableTopicResponse) -> Option<Arc<str>> {
         if topic.topic.is_empty() {
@@ -81,11 +113,18 @@ impl Session {
     }
 
     /// Returns the next request. Call [`Session::advance`] or [`Session::reset`] afterwards.
-    pub(super) fn request(&mut self) -> FetchRequest {
+    pub(super) fn request(&mut self, now: Instant) -> FetchRequest {
         let mut request =
             FetchRequest { session_id: self.id, session_epoch: self.epoch, ..Default::default() };
         let (changed, forgotten) = (std::mem::take(&mut self.changed), std::mem::take(&mut self.forgotten));
-        self.has_additions = false;
+        if self.may_narrow(now) {
+            request.session_epoch = SESSIONLESS;
+            let (before, after): (Vec<_>, Vec<_>) =
+                self.active.keys().partition(|id| Some(*id) <= self.last_served.as_ref());
+            after.into_iter().chain(before).for_each(|id| add(&mut request.topics, id, &self.partitions[id]));
+            return request;
+        }
+        (self.has_additions, self.swept_at) = (false, Some(now));
         if self.epoch == 0 || !forgotten.is_empty() {
             self.names.clear();
             self.names.extend(self.partitions.iter().map(|(id, it)| (it.topic_id, id.topic.clone())));
@@ -115,7 +154,7 @@ impl Session {
     /// Applies the session ID of a successful response. It is 0 if the broker has no room for a session.
     pub(super) fn advance(&mut self, id: i32) {
         self.epoch = if id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
-        self.id = id;
+        (self.id, self.is_declined) = (id, id == 0);
     }
 }
 
@@ -152,7 +191,11 @@ mod tests {
 
     /// Returns the next request's epoch, partitions and forgotten partitions.
     fn exchange(session: &mut Session, id: i32) -> (i32, Vec<i32>, Vec<i32>) {
-        let request = session.request();
+        exchange_at(session, id, Instant::now())
+    }
+
+    fn exchange_at(session: &mut Session, id: i32, now: Instant) -> (i32, Vec<i32>, Vec<i32>) {
+        let request = session.request(now);
         session.advance(id);
         let partitions = request.topics.iter().flat_map(|it| &it.partitions).map(|it| it.partition);
         let forgotten = request.forgotten_topics_data.iter().flat_map(|it| it.partitions.clone());
@@ -172,6 +215,22 @@ mod tests {
         assert_eq!(exchange(&mut session, 7), (2, vec![2], vec![]));
         set(&mut session, 1, 5, 3);
         assert_eq!(exchange(&mut session, 8), (0, vec![0, 1, 2], vec![]));
+    }
+
+    #[test]
+    fn without_a_session_idle_partitions_are_requested_only_in_sweeps() {
+        let (mut session, now) = (Session::default(), Instant::now());
+        (0..3).for_each(|index| set(&mut session, index, 0, 1));
+        exchange_at(&mut session, 0, now);
+        session.activate(&PartitionId::new("t", 1), now);
+        assert_eq!(exchange_at(&mut session, 0, now), (SESSIONLESS, vec![1], vec![]));
+        set(&mut session, 3, 0, 2);
+        assert_eq!(exchange_at(&mut session, 0, now).1, [0, 1, 2, 3], "a new position needs validation");
+        assert_eq!(exchange_at(&mut session, 0, now).1, [1]);
+        assert_eq!(
+            exchange_at(&mut session, 0, now + SWEEP_PER_PARTITION * 4),
+            (0, vec![0, 1, 2, 3], vec![])
+        );
     }
 
     #[test]
