@@ -524,14 +524,9 @@ pub const MUTANTS: &[Mutant] = &[
         200,
     ),
     in_recovery(
-        "point-trusts-partial-transaction",
-        "import: a transaction is assumed to begin at its first fetched batch",
-        2_000,
-    ),
-    in_recovery(
         "importer-awaits-its-state",
         "import: an importer waits for a phase that its topic has left",
-        2_000,
+        400,
     ),
     in_recovery(
         "release-ignores-followers",
@@ -547,7 +542,7 @@ pub const MUTANTS: &[Mutant] = &[
     in_recovery(
         "hold-ignores-open-transactions",
         "log: a transaction that is open at a mirror's last point is compacted",
-        2_000,
+        400,
     ),
     in_recovery(
         "truncation-lowers-stable-offset",

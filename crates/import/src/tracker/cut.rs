@@ -230,8 +230,7 @@ impl<'a> Window<'a> {
             // An offset may be inside a batch, but a cut cannot be.
             let mut end = if offset > cut.end_offset { log.batch_end(offset).min(ends.second) } else { 0 };
             for marker in log.markers.iter().take_while(|marker| marker.offset < ends.second) {
-                let is_partial = marker.is_partial && !mutant::is("point-trusts-partial-transaction");
-                let first = if is_partial { Some(0) } else { marker.records.map(|(first, _)| first) };
+                let first = if marker.is_partial { Some(0) } else { marker.records.map(|(first, _)| first) };
                 if marker.is_commit && first.is_some_and(|first| first < offset) {
                     end = end.max(marker.offset + 1);
                 }

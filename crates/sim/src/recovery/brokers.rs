@@ -343,6 +343,15 @@ impl World {
         self.stop_broker(node, false);
     }
 
+    /// Cuts a broker off for about as long as a release takes.
+    pub(super) fn miss_release(&mut self) {
+        if self.happens(Fault::Isolate, 300) {
+            let node = self.random.index(self.nodes.len());
+            self.trace.note(self.now, format_args!("broker {} is isolated during the release", node + 1));
+            (self.nodes[node].isolated_until, self.nodes[node].fenced_from) = (self.faults_until.1, self.now);
+        }
+    }
+
     pub(super) fn inject_at_destination(&mut self) {
         let node = self.random.index(self.nodes.len());
         // Kafka's guarantees need a replica that has kept its records.
@@ -385,7 +394,11 @@ impl World {
         if process.image.provenance.offset != image.provenance.offset {
             self.trace
                 .note(self.now, format_args!("broker {} has metadata {}", node + 1, image.provenance.offset));
-            let result = process.apply(node as i32 + 1, image, self.plan.segment_bytes, self.now);
+            let mut result = process.apply(node as i32 + 1, image, self.plan.segment_bytes, self.now);
+            // The cleaner may run before a follower's first fetch.
+            if self.chosen.is_some() && self.random.chance(500) {
+                result = result.and_then(|()| process.compact(WALL_MS + self.now));
+            }
             self.survived(node, result);
         }
     }

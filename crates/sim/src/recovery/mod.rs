@@ -162,6 +162,7 @@ impl World {
         self.faults_until.1 = self.now + RELEASE_FAULTS_MS.min(self.plan.fault_phase_ms);
         self.chosen = Some(point);
         if self.plan.is_mirror {
+            self.miss_release();
             self.drive_importer(self.importers.current);
         } else {
             self.start_destination();
