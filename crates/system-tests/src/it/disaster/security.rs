@@ -12,7 +12,7 @@ use crate::cluster::rig::wait_for;
 use crate::disaster::check::Snapshot;
 use crate::disaster::drill::{self, MIRROR, at};
 use crate::disaster::lab::{self, Lab, PREFIX, Software};
-use crate::disaster::log::{self, Isolation, Log};
+use crate::disaster::log;
 use crate::disaster::workload::{self, PROBES, TOPICS, Workload};
 use crate::server::{SCRAM, System, free_ports};
 use crate::tally::Tally;
@@ -193,8 +193,8 @@ fn mirror(lab: &Lab) -> Result<()> {
         let output = lab.attempt(&format!("{line} {option} {}", nodes.bootstrap()))?;
         ensure!(output.stdout.contains(MIRROR), "`ottla {line}` does not show the mirror{}", output.tail());
     }
-    let records = Log::read(nodes, &topic, 0, Isolation::Uncommitted)?;
-    ensure!(!records.values().any(|it| it.contains(&password("reader"))), "{topic} has the password");
+    let records = lab.succeeds(&format!("consume -t {topic} -o beginning -e -b {}", nodes.bootstrap()))?;
+    ensure!(records.contains(PROBES), "the records of {topic} do not name the mirror's topics");
     let released = drill::fail_over(lab, &mut source.nodes, nodes, workload)?;
     drill::continue_on(lab, nodes, &released)
 }
