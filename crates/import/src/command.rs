@@ -11,11 +11,22 @@ use bytes::{Buf, BufMut, Bytes};
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
 use uuid::Uuid;
 
-use crate::{PartitionPoint, Position};
+use crate::{PartitionPoint, Phase, Position};
 
 /// The `acks` of a Produce request that carries import requests.
 pub const ACKS: i16 = i16::from_be_bytes(*b"OI");
 const VERSION: u8 = 1;
+
+/// Returns the generation of an OffsetCommit request that applies only to topics in this phase. It keeps an importer that was
+/// paused from moving a group's offsets back after the release.
+pub fn commit_generation(phase: Phase) -> i32 {
+    -(i32::from(ACKS) << 8 | phase as i32)
+}
+
+/// Returns the phase for which [`commit_generation`] gives this generation.
+pub fn commit_phase(generation: i32) -> Option<Phase> {
+    [Phase::Copying, Phase::Releasing].into_iter().find(|phase| commit_generation(*phase) == generation)
+}
 
 /// What a partition is asked to do. Every command may be repeated, or arrive late.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -186,7 +186,10 @@ impl Driver {
     }
 
     fn commit(&mut self, groups: GroupOffsets) {
-        let mut committer = self.committer.take().unwrap_or_else(|| Committer::new(&self.cluster));
+        let mut committer = self
+            .committer
+            .take()
+            .unwrap_or_else(|| Committer::new(&self.cluster, ottla_import::Phase::Releasing));
         self.tasks.spawn(async move {
             let active = committer.commit(&groups).await;
             let result =

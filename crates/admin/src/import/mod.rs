@@ -163,7 +163,7 @@ impl Destination {
             has_tier,
             defaults,
             driver: Driver::new(cluster),
-            synced: Committer::new(cluster),
+            synced: Committer::new(cluster, ottla_import::Phase::Copying),
         })
     }
 

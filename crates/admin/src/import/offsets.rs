@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_client::{CallError, Cluster, Connection, CoordinatorKind};
 use ottla_import::importer::Failure;
-use ottla_import::{GroupOffset, GroupOffsets};
+use ottla_import::{GroupOffset, GroupOffsets, Phase};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -34,14 +34,17 @@ type Group<'a> = (&'a String, &'a Topics);
 /// Commits offsets, and remembers which it has committed.
 pub(super) struct Committer {
     brokers: Brokers,
+    /// The phase in which the topics must be.
+    phase: Phase,
     committed: GroupOffsets,
     cleared_at: Instant,
 }
 
 impl Committer {
-    pub(super) fn new(cluster: &Cluster) -> Committer {
+    pub(super) fn new(cluster: &Cluster, phase: Phase) -> Committer {
         Committer {
             brokers: Brokers::new(cluster),
+            phase,
             committed: GroupOffsets::new(),
             cleared_at: Instant::now(),
         }
@@ -60,7 +63,7 @@ impl Committer {
         let mut calls = Vec::new();
         for link in self.brokers.links() {
             if let Some(groups) = by_broker.get(&link.id()) {
-                calls.push(commit_on(link, groups));
+                calls.push(commit_on(link, groups, self.phase));
             }
         }
         for ((group, topics), result) in join_all(calls).await.into_iter().flatten() {
@@ -128,6 +131,7 @@ impl Committer {
 async fn call(
     connection: &Connection,
     (group, topics): Group<'_>,
+    phase: Phase,
 ) -> Result<OffsetCommitResponse, CallError> {
     let partition = |(index, it): (&i32, &GroupOffset)| OffsetCommitRequestPartition {
         partition_index: *index,
@@ -142,7 +146,7 @@ async fn call(
     });
     let request = OffsetCommitRequest {
         group_id: group.clone(),
-        generation_id_or_member_epoch: -1,
+        generation_id_or_member_epoch: ottla_import::command::commit_generation(phase),
         topics: topics.collect(),
         ..Default::default()
     };
@@ -150,7 +154,11 @@ async fn call(
 }
 
 /// Returns for each group whether its offsets are committed; false means that it has members. It stops at a failed request.
-async fn commit_on<'a>(link: &mut Link, groups: &[Group<'a>]) -> Vec<(Group<'a>, Attempt<bool>)> {
+async fn commit_on<'a>(
+    link: &mut Link,
+    groups: &[Group<'a>],
+    phase: Phase,
+) -> Vec<(Group<'a>, Attempt<bool>)> {
     let mut results = Vec::new();
     for groups in groups.chunks(PIPELINED) {
         let connection = match link.connection().await {
@@ -160,7 +168,7 @@ async fn commit_on<'a>(link: &mut Link, groups: &[Group<'a>]) -> Vec<(Group<'a>,
                 break;
             }
         };
-        let calls: Vec<_> = groups.iter().map(|group| call(&connection, *group)).collect();
+        let calls: Vec<_> = groups.iter().map(|group| call(&connection, *group, phase)).collect();
         for (group, response) in groups.iter().zip(join_all(calls).await) {
             match response {
                 Ok(response) => {
@@ -188,6 +196,9 @@ fn outcome(group: &str, response: &OffsetCommitResponse) -> Attempt<bool> {
         | ErrorCode::RebalanceInProgress
         | ErrorCode::StaleMemberEpoch
         | ErrorCode::GroupIdNotFound => Ok(false),
+        ErrorCode::PolicyViolation => Err(Failure::Retriable(format!(
+            "failed to commit the offsets of group {group}: its coordinator has another import state for a topic"
+        ))),
         ErrorCode::OffsetMetadataTooLarge => {
             Err(Failure::Fatal(format!("{failure}; raise offset.metadata.max.bytes at the destination")))
         }

@@ -6,8 +6,11 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use ottla_groups::{Request, Response, offset_fetch};
+use ottla_import::command::commit_phase;
+use ottla_import::{ImportState, Phase, STATE_KEY};
 use ottla_metadata::Image;
 use ottla_metadata::image::Topic;
+use ottla_metadata::image::config::ConfigResource;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use ottla_protocol::messages::offset_commit_response::{
@@ -42,6 +45,10 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let by_id = call.version() >= IDS_FROM;
     let mut rejected = Vec::new();
     let mut known = Vec::new();
+    let import_phase = commit_phase(request.generation_id_or_member_epoch);
+    if import_phase.is_some() {
+        request.generation_id_or_member_epoch = -1;
+    }
     for mut topic in std::mem::take(&mut request.topics) {
         let found =
             if by_id { image.topics.by_id(topic.topic_id) } else { image.topics.by_name(&topic.name) };
@@ -50,6 +57,10 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             rejected.push(fail_all_partitions(&topic, error));
             continue;
         };
+        if import_phase.is_some() && import_phase != phase_of(&image, found) {
+            rejected.push(fail_all_partitions(&topic, ErrorCode::PolicyViolation));
+            continue;
+        }
         topic.name = found.name.to_string();
         topic.topic_id = found.id;
         let partitions = take_missing(Some(found), &mut topic.partitions, |p| p.partition_index);
@@ -77,6 +88,11 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         merge(&mut body.topics, rejected, name, |same, more| same.partitions.extend(more.partitions));
         to.with(&body)
     })))
+}
+
+fn phase_of(image: &Image, topic: &Topic) -> Option<Phase> {
+    let state = image.configs.get(&ConfigResource::topic(&topic.name), STATE_KEY)?;
+    Some(state.parse::<ImportState>().ok()?.phase)
 }
 
 /// Removes and returns the partitions that `topic` does not have: all of them if the topic does not exist.

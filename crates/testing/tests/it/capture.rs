@@ -212,6 +212,8 @@ fn a_released_copy_has_the_same_offsets_and_no_open_transaction() -> Result<()> 
             }
         }
         assert_eq!(Admin::new(&target).group_offsets(GroupType::Classic, "g", None).await?.offsets, at(3));
+        let late = Destination::connect(&target).await?.sync_offsets(&point).await;
+        assert!(late.is_err_and(|error| error.to_string().contains("another import state")));
         let partition = TopicPartition::new("t", 0);
         let stable =
             target.list_offsets(&[(partition.clone(), OffsetSpec::Latest)], Isolation::ReadCommitted).await?;
