@@ -94,7 +94,7 @@ impl Source {
     async fn of(mirror: &Mirror, status: &Status, cluster: &Cluster) -> Result<Source> {
         let name = &mirror.definition.name;
         match status.source_cluster.as_ref().or(mirror.definition.target()?.source_cluster.as_ref()) {
-            Some(id) if *id == cluster.cluster_id() => Ok(Source::new(name, cluster).await),
+            Some(id) if *id == cluster.cluster_id() => Source::new(name, cluster).await,
             Some(id) => Err(Error::failed(format!(
                 "the mirror {name} copies the cluster {id}, but the source's address leads to {}",
                 cluster.cluster_id()
@@ -105,12 +105,13 @@ impl Source {
         }
     }
 
-    async fn new(name: &str, cluster: &Cluster) -> Source {
-        Source {
-            admin: Admin::new(cluster),
-            owner: owner(name),
-            importing: Destination::connect(cluster).await.ok(),
-        }
+    async fn new(name: &str, cluster: &Cluster) -> Result<Source> {
+        // A failed request must not lead to a weaker fence.
+        let importing = match Destination::connect(cluster).await {
+            Err(error) if error.kind() == crate::ErrorKind::Failed => None,
+            connected => Some(connected?),
+        };
+        Ok(Source { admin: Admin::new(cluster), owner: owner(name), importing })
     }
 
     /// Returns the source's topics, and the names of those that the mirror selects.
@@ -370,7 +371,7 @@ impl Admin {
                     Some((target.clone(), mirror.definition.filter()?)),
                 )
             }
-            None => (Source::new(name, source).await, None),
+            None => (Source::new(name, source).await?, None),
         };
         let metadata = source.admin.cluster.metadata(None).await?;
         let mut names: Vec<String> = metadata.topics.iter().filter_map(|topic| topic.name.clone()).collect();

@@ -338,6 +338,8 @@ impl Copier<'_> {
     }
 
     fn seek(&mut self, id: PartitionId, position: Option<Position>) {
+        // Batches that are fetched again may have been compacted because of records after a waiting point.
+        self.pending.clear();
         if self.followed.get(&*id.topic).is_none_or(|partitions| id.index >= *partitions) {
             self.parked.insert(id, position);
             return;
