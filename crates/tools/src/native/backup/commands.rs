@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::Path;
 use std::pin::{Pin, pin};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_admin::moves::bytes;
 use ottla_backup::{Backup, Gap, Key, Monitor, RestorePoint, format_time};
@@ -89,12 +90,19 @@ pub(super) async fn run(arguments: &BackupArguments) -> Outcome {
 async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) -> Outcome {
     let listen = |kind| signal(kind).map_err(|error| format!("failed to handle signals: {error}"));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let is_signalled = AtomicBool::new(false);
     let mut stop = pin!(async {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
+        is_signalled.store(true, Ordering::Relaxed);
     });
+    // A scheduler must not take an interrupted run for a backup.
+    let exit = || match arguments.once && is_signalled.load(Ordering::Relaxed) {
+        true => Err("the backup was interrupted, and may have no new restore point; run it again".to_owned()),
+        false => Ok(ExitCode::SUCCESS),
+    };
     let (objects, key) = store.locate(&arguments.to)?;
     let mut options = ottla_backup::RunOptions::default();
     (options.topics, options.exclude) = (arguments.topics.clone(), arguments.exclude.clone());
@@ -110,7 +118,7 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
     }
     let cluster = tokio::select! {
         cluster = join(&arguments.cluster.bootstrap) => cluster?,
-        () = &mut stop => return Ok(ExitCode::SUCCESS),
+        () = &mut stop => return exit(),
     };
     let result = ottla_backup::run(&cluster, &objects, &options, &monitor, stop).await;
     cluster.close();
@@ -121,7 +129,7 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
         (_, Some(time_ms)) => println!("stopped; the last restore point is {}", format_time(time_ms)),
         (_, None) => println!("stopped before the first restore point; the next run continues the copy"),
     }
-    Ok(ExitCode::SUCCESS)
+    exit()
 }
 
 #[derive(Serialize)]
