@@ -20,6 +20,8 @@ const FILES: &[&str] = &[
     "quorum",
     "remote-storage",
     "security",
+    "admin",
+    "backup",
     "cli",
     "tools",
     "record-tools",
