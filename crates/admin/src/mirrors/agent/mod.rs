@@ -8,13 +8,15 @@ mod journal;
 mod release;
 mod topics;
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use ottla_client::{Cluster, Properties, Security};
 use ottla_status::recovery::MirrorStatus;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::warn;
 use uuid::Uuid;
 
@@ -31,6 +33,8 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// A session that has lasted this long resets the backoff.
 const STABLE: Duration = Duration::from_secs(60);
+/// An agent that has not run for this long may have a successor.
+const MAX_STALL: Duration = Duration::from_secs(4);
 
 /// The remedy for a denied request to the destination.
 pub(super) const BROKER_ACLS: &str = "make the brokers' principal a super user, or allow it Alter, Describe and ClusterAction on the \
@@ -73,7 +77,7 @@ pub async fn run(host: &dyn Host, topic_id: Uuid, mut definitions: watch::Receiv
             Session { host, topic_id, owner: owner(&definition.name), definition: &definition, latest };
         let began = Instant::now();
         let work = async {
-            let result = session.run(failure.clone(), backoff).await;
+            let result = unless_stalled(MAX_STALL, session.run(failure.clone(), backoff)).await;
             sleep(backoff.clamp(FIRST_BACKOFF, Duration::from_secs(1))).await;
             result
         };
@@ -96,6 +100,21 @@ pub async fn run(host: &dyn Host, topic_id: Uuid, mut definitions: watch::Receiv
         failure = Some(why);
         backoff = if is_first { FIRST_BACKOFF } else { (backoff * 2).clamp(FIRST_BACKOFF, MAX_BACKOFF) };
     }
+}
+
+/// Ends a session whose thread has not run for `limit`, before it takes another step. A group coordinator cannot tell a deposed
+/// agent from its successor, so a session that woke up after a failover would set the groups' offsets back.
+async fn unless_stalled(limit: Duration, session: impl Future<Output = Result<()>>) -> Result<()> {
+    let (mut session, mut ticks, mut ran_at) = (pin!(session), interval(limit / 4), Instant::now());
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    poll_fn(|cx| {
+        if std::mem::replace(&mut ran_at, Instant::now()).elapsed() > limit {
+            return Poll::Ready(Ok(()));
+        }
+        while ticks.poll_tick(cx).is_ready() {}
+        session.as_mut().poll(cx)
+    })
+    .await
 }
 
 /// Returns the error's message, with the ACLs if it is about authorization and does not name them yet.
@@ -179,5 +198,22 @@ impl Session<'_> {
             ))),
             None => Ok(topics),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_session_takes_no_step_after_a_stall() {
+        let session = |stall| async move {
+            std::thread::sleep(stall);
+            sleep(Duration::from_millis(1)).await;
+            Err(Error::failed("it went on".to_owned()))
+        };
+        let short = Duration::from_millis(20);
+        assert!(unless_stalled(short, session(short * 2)).await.is_ok());
+        assert!(unless_stalled(STABLE, session(short)).await.is_err());
     }
 }
