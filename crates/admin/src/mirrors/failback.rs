@@ -69,6 +69,12 @@ pub struct Tail {
     pub from: i64,
     /// Its log end offset.
     pub to: i64,
+    /// Where the first transaction begins that was open at `from`, and that the new primary has aborted. The old source may have
+    /// committed such transactions, so their earlier batches are saved too.
+    pub aborted_from: Option<i64>,
+    /// The first offsets of those transactions, by producer ID.
+    #[serde(skip)]
+    pub(super) aborted: BTreeMap<i64, i64>,
 }
 
 /// A failback whose clusters have been checked.
@@ -205,8 +211,18 @@ impl Failback {
                 };
                 let cut = plan.cuts[&TopicPartition::new(name.as_str(), partition)];
                 planned.note = planned.note.or(obstacle(cut, replicas).map(|why| format!("{id} {why}")));
-                let tail = Tail { partition, from: cut.max(leader.log_start), to: leader.end_offset };
-                planned.tails.extend((tail.from < tail.to).then_some(tail));
+                let (from, to) = (cut.max(leader.log_start), leader.end_offset);
+                if from < to {
+                    let mut aborted = BTreeMap::new();
+                    if cut > leader.log_start {
+                        let (at, topic_id) =
+                            (TopicPartition::new(name.as_str(), partition), self.primary_topics[name].id);
+                        aborted =
+                            Log { cluster: self.primary.clone(), at, topic_id }.aborted_across(cut).await?;
+                    }
+                    let aborted_from = aborted.values().min().map(|first| leader.log_start.max(*first));
+                    planned.tails.push(Tail { partition, from, to, aborted_from, aborted });
+                }
             }
             planned.is_copied_again = planned.note.is_some();
             planned.note = planned
@@ -288,8 +304,17 @@ impl Failback {
     /// Saves the tails below `dir`, removes them, and returns what it has done once the reverse mirror runs.
     pub async fn run(&self, dir: &Path, limit: Duration, progress: Progress<'_>) -> Result<FailbackPlan> {
         check_groups(&self.plan().await?)?;
-        std::fs::create_dir_all(dir)
-            .map_err(|why| Error::failed(format!("failed to create {}: {why}", dir.display())))?;
+        tail::check_dir(dir)?;
+        let plan = self.cut(dir, progress).await.map_err(|why| {
+            Error::failed(format!(
+                "{why}\nthis cluster's topics may be read-only now; the same command continues the failback"
+            ))
+        })?;
+        self.start_mirror(limit).await.map(|()| plan)
+    }
+
+    /// Makes the topics read-only, and hands them over to the reverse mirror without their tails.
+    async fn cut(&self, dir: &Path, progress: Progress<'_>) -> Result<FailbackPlan> {
         if let Some((mirror, false)) = &self.existing {
             self.old.delete_topic_by_id(mirror.log.topic_id).await?;
         }
@@ -318,7 +343,7 @@ impl Failback {
                     at: TopicPartition::new(name, tail.partition),
                     topic_id: id,
                 };
-                plan.saved.extend(tail::save(&log, tail.from..tail.to, dir).await?);
+                plan.saved.extend(tail::save(&log, tail, dir).await?);
             }
             for index in (0..topics[name].partitions).filter(|_| !topic.is_copied_again) {
                 let cut = plan.cuts.get(&TopicPartition::new(name, index));
@@ -352,7 +377,7 @@ impl Failback {
                 self.destination.change_topic(name, &change).await?;
             }
         }
-        self.start_mirror(limit).await.map(|()| plan)
+        Ok(plan)
     }
 
     /// Repeats each request until its report is as wanted.

@@ -9,6 +9,7 @@ use ottla_import::PartitionId;
 use ottla_import::command::{Command, Request};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -111,6 +112,10 @@ pub(super) async fn epoch_ends(
     .await
 }
 
+fn no_batch() -> Error {
+    Error::rejected(ErrorCode::OffsetNotAvailable, Some("no batch was returned".to_owned()))
+}
+
 /// One partition of a cluster.
 #[derive(Clone)]
 pub(super) struct Log {
@@ -120,8 +125,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Returns at least one whole batch from `offset` on, which must be below the high watermark, and their end.
-    pub(super) async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<(Bytes, i64)> {
+    async fn fetch_once(&self, offset: i64, max_bytes: i32, isolation: Isolation) -> Result<PartitionData> {
         let partition = FetchPartition {
             partition: self.at.partition,
             fetch_offset: offset,
@@ -134,28 +138,55 @@ impl Log {
             partitions: vec![partition],
         };
         let request = FetchRequest {
+            isolation_level: isolation as i8,
             max_wait_ms: 500,
-            min_bytes: 1,
+            // No caller waits for new records.
+            min_bytes: 0,
             max_bytes,
             topics: vec![topic],
             ..Default::default()
         };
+        let leaders = self.cluster.leaders(std::slice::from_ref(&self.at)).await?;
+        let response = self.cluster.node(only(leaders.into_values().collect())?, &request).await?;
+        check(response.error_code, None)?;
+        let data = only(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())?;
+        check(data.error_code, None)?;
+        Ok(data)
+    }
+
+    /// Returns the aborted transactions that began before `offset` and ended at or after it: the first offset, by producer ID.
+    pub(super) async fn aborted_across(&self, offset: i64) -> Result<BTreeMap<i64, i64>> {
         let fetched = retried(|| async {
-            let leaders = self.cluster.leaders(std::slice::from_ref(&self.at)).await?;
-            let response = self.cluster.node(only(leaders.into_values().collect())?, &request).await?;
-            check(response.error_code, None)?;
-            let data = only(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())?;
-            check(data.error_code, None)?;
+            let data = self.fetch_once(offset, 1, Isolation::ReadCommitted).await?;
+            let is_empty = data.records.as_ref().and_then(Records::as_bytes).is_none_or(|it| it.is_empty());
+            if is_empty && data.last_stable_offset > offset {
+                return Err(no_batch());
+            }
+            Ok(data.aborted_transactions.unwrap_or_default())
+        });
+        match fetched.await {
+            Ok(aborted) => Ok(aborted
+                .iter()
+                .filter(|it| it.first_offset < offset)
+                .map(|it| (it.producer_id, it.first_offset))
+                .collect()),
+            // Retention has removed their records.
+            Err(why) if why.is(ErrorCode::OffsetOutOfRange) => Ok(BTreeMap::new()),
+            Err(why) => Err(Error::failed(format!("failed to fetch {} at offset {offset}: {why}", self.at))),
+        }
+    }
+
+    /// Returns at least one whole batch from `offset` on, which must be below the high watermark, and their end.
+    pub(super) async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<(Bytes, i64)> {
+        let fetched = retried(|| async {
+            let data = self.fetch_once(offset, max_bytes, Isolation::ReadUncommitted).await?;
             let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
             let (mut size, mut end) = (0, offset);
             while let Ok(entry) = Entry::parse(&bytes[size..]) {
                 (size, end) = (size + entry.bytes().len(), entry.last_offset().saturating_add(1));
             }
             if end <= offset {
-                return Err(Error::rejected(
-                    ErrorCode::OffsetNotAvailable,
-                    Some("no batch was returned".to_owned()),
-                ));
+                return Err(no_batch());
             }
             Ok((bytes.slice(..size), end))
         });

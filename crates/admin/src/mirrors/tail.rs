@@ -3,11 +3,11 @@
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Read, Write};
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use ottla_records::Entry;
 
+use super::Tail;
 use super::logs::Log;
 use crate::{Error, Result};
 
@@ -81,22 +81,42 @@ impl Draft {
     }
 }
 
-/// Saves the committed batches of `offsets` below `dir`, and returns the files. It never replaces a file.
-pub(super) async fn save(log: &Log, offsets: Range<i64>, dir: &Path) -> Result<Vec<PathBuf>> {
+/// Fails unless files can be written in `dir`, which it creates.
+pub(super) fn check_dir(dir: &Path) -> Result<()> {
+    Draft::create(dir)
+        .and_then(|draft| fs::remove_file(draft.path))
+        .map_err(|why| Error::failed(format!("failed to write in {}: {why}", dir.display())))
+}
+
+/// Returns whether a batch is in the tail, or in a transaction that only the tail may have committed.
+fn is_saved(tail: &Tail, entry: &Entry<'_>) -> bool {
+    entry.last_offset() >= tail.from
+        || entry.as_batch().is_some_and(|batch| {
+            batch.is_transactional()
+                && tail.aborted.get(&batch.producer_id).is_some_and(|first| *first <= batch.base_offset)
+        })
+}
+
+/// Saves the tail's batches below `dir`, and returns the files. It never replaces a file.
+pub(super) async fn save(log: &Log, tail: &Tail, dir: &Path) -> Result<Vec<PathBuf>> {
     let failed = |why: &dyn std::fmt::Display| {
         Error::failed(format!("failed to save the tail of {} in {}: {why}", log.at, dir.display()))
     };
+    let offsets = tail.aborted_from.unwrap_or(tail.from)..tail.to;
     let (mut files, mut offset) = (Vec::new(), offsets.start);
     while offset < offsets.end {
         let (first, mut draft) = (offset, Draft::create(dir).map_err(|why| failed(&why))?);
         while offset < offsets.end && draft.size < FILE_BYTES {
             let (batches, end) = log.fetch(offset, FETCH_BYTES).await?;
-            let mut rest = &batches[..];
+            let (mut rest, mut saved) = (&batches[..], Vec::new());
             while let Ok(entry) = Entry::parse(rest) {
                 entry.verify().map_err(|why| failed(&why))?;
+                if is_saved(tail, &entry) {
+                    saved.extend_from_slice(entry.bytes());
+                }
                 rest = &rest[entry.bytes().len()..];
             }
-            draft.write(&batches).map_err(|why| failed(&why))?;
+            draft.write(&saved).map_err(|why| failed(&why))?;
             offset = end;
         }
         files.push(draft.finish(dir, &log.at.to_string(), first).map_err(|why| failed(&why))?);
@@ -106,7 +126,21 @@ pub(super) async fn save(log: &Log, offsets: Range<i64>, dir: &Path) -> Result<V
 
 #[cfg(test)]
 mod tests {
+    use ottla_records::{BatchBuilder, NewRecord};
+
     use super::*;
+
+    #[test]
+    fn the_start_of_an_aborted_transaction_is_saved_with_the_tail() {
+        let tail =
+            Tail { partition: 0, from: 9, to: 12, aborted_from: Some(4), aborted: [(7, 5), (8, 4)].into() };
+        let saved = |(offset, producer)| {
+            let mut batch = BatchBuilder::new(offset).producer(producer, 0, 0).transactional(true);
+            batch.append(&NewRecord::new(1, None, None));
+            is_saved(&tail, &Entry::parse(&batch.build()).unwrap())
+        };
+        assert_eq!([(4, 7), (5, 7), (6, 6), (9, 6)].map(saved), [false, true, false, true]);
+    }
 
     #[test]
     fn an_earlier_save_is_never_replaced() {

@@ -154,6 +154,15 @@ pub(super) fn failback(plan: &FailbackPlan) -> String {
         out += "the unmirrored tail, which is saved and then removed from this cluster:\n";
         table(&mut out, &["TOPIC", "PARTITION", "FIRST", "LAST", "RECORDS"], rows);
     }
+    for topic in &plan.topics {
+        for (partition, from) in topic.tails.iter().filter_map(|it| Some((it.partition, it.aborted_from?))) {
+            let _ = writeln!(
+                out,
+                "{}-{partition} has transactions from offset {from} on that the failover has aborted; their records are saved too",
+                topic.name
+            );
+        }
+    }
     out.extend(
         plan.topics.iter().filter_map(|topic| Some(format!("{} {}\n", topic.name, topic.note.as_ref()?))),
     );
