@@ -19,6 +19,7 @@ use super::logs::{Log, epoch_ends, to_each};
 use super::plan::Topics;
 use super::records::{Release, State};
 use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, groups, tail};
+use crate::capture::TopicFilter;
 use crate::import::Destination;
 use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, all_ok};
 
@@ -31,7 +32,7 @@ const DELETE_RETENTION_MS: i64 = 86_400_000;
 #[derive(Debug, Clone, Default, Serialize)]
 #[non_exhaustive]
 pub struct FailbackPlan {
-    /// The topics that the failover or promotion has released.
+    /// The topics that the failover or promotion has released, and the old source's others that the mirror selects.
     pub topics: Vec<FailbackTopic>,
     /// The groups whose offsets are lowered.
     pub groups: Vec<String>,
@@ -107,7 +108,13 @@ impl Admin {
     /// cluster's brokers reach `primary`; the topics are those of the first mirror.
     pub async fn failback(&self, name: &str, primary: &Cluster, mut reverse: NewMirror) -> Result<Failback> {
         let destination = Destination::connect(&self.cluster).await?;
-        let forward = Admin::new(primary).mirror(name).await?;
+        let forward = Admin::new(primary).find_mirror(name).await?.ok_or_else(|| {
+            Error::failed(format!(
+                "{} has no mirror {name}\n    next: give the cluster that has taken over as --source, and the old source as \
+                 --bootstrap-server",
+                reverse.source
+            ))
+        })?;
         let status = forward.status().await?;
         let Some(release) = forward.release(&status).await?.filter(|_| status.state == State::Stopped) else {
             return Err(Error::failed(format!(
@@ -127,7 +134,8 @@ impl Admin {
         if let Some(mirror) = self.find_mirror(name).await? {
             let status = mirror.status().await?;
             let is_reverse = mirror.definition.target()?.current_at_ms == Some(release.time_ms);
-            if status.release_offset.is_some() && (is_reverse || status.state != State::Stopped) {
+            let is_later = mirror.release(&status).await?.is_some_and(|own| own.time_ms > release.time_ms);
+            if status.release_offset.is_some() && (is_reverse || is_later || status.state != State::Stopped) {
                 return Err(Error::failed(format!(
                     "this cluster has taken over again since that release\n    next: to mirror it to {}, swap the two addresses",
                     reverse.source
@@ -138,6 +146,13 @@ impl Admin {
                 )));
             }
             existing = Some((mirror, is_reverse));
+        }
+        let primary_topics = Destination::connect(primary).await?.topics().await?;
+        if let Some(why) = release.superseded(&primary_topics) {
+            return Err(Error::failed(format!(
+                "{} is no longer the primary: its {why}\n    next: give the cluster that has taken over last as --source",
+                reverse.source
+            )));
         }
         (reverse.topics, reverse.exclude) = (forward.definition.topics, forward.definition.exclude);
         reverse.source_cluster_id = Some(primary.cluster_id());
@@ -150,7 +165,7 @@ impl Admin {
             owner: owner(name),
             old: self.clone(),
             destination,
-            primary_topics: Destination::connect(primary).await?.topics().await?,
+            primary_topics,
             primary: primary.clone(),
             release,
             reverse,
@@ -189,6 +204,13 @@ impl Failback {
                 },
             };
             notes.insert(name.clone(), note);
+        }
+        let filter = TopicFilter::new(self.reverse.topics.as_deref(), self.reverse.exclude.as_deref())?;
+        for (name, _) in old.into_iter().filter(|(name, it)| it.state.is_none() && filter.matches(name)) {
+            notes.insert(
+                name,
+                "was not released by the mirror, so its records are only here; it is left alone".to_owned(),
+            );
         }
         Ok((uncut, notes))
     }

@@ -6,7 +6,7 @@ use ottla_import::{ImportState, Phase, STATE_KEY};
 use tokio::time::{sleep, timeout};
 
 use super::definition::{ReleaseOptions, ReleaseRequest, Target, owner};
-use super::plan::{self, FailoverPlan};
+use super::plan::{self, FailoverPlan, Topics};
 use super::records::{RecordedPoint, Release, State, Status};
 use super::{Mirror, POLL_INTERVAL, Progress};
 use crate::import::Destination;
@@ -24,6 +24,16 @@ impl Mirror {
     pub(super) async fn release(&self, status: &Status) -> Result<Option<Release>> {
         let Some(offset) = status.release_offset else { return Ok(None) };
         self.log.record(offset).await.map(Some)
+    }
+}
+
+impl Release {
+    /// Names a released topic that a later promotion or failback has made read-only again.
+    pub(super) fn superseded(&self, topics: &Topics) -> Option<String> {
+        self.at.copies.keys().find_map(|name| {
+            let state = topics.get(name)?.state.as_ref().filter(|state| state.phase < Phase::Copying)?;
+            Some(format!("topic {name} is {} for {}", state.phase, state.owner))
+        })
     }
 }
 
@@ -72,7 +82,8 @@ impl Admin {
         progress: Progress<'_>,
     ) -> Result<Release> {
         let (name, id) = (&mirror.definition.name, request.id.clone());
-        if mirror.status().await?.state != State::Stopped {
+        let had_stopped = mirror.status().await?.state == State::Stopped;
+        if !had_stopped {
             self.set_target(name, &Target { release: Some(request), ..mirror.definition.target()?.clone() })
                 .await?;
         }
@@ -94,6 +105,15 @@ impl Admin {
         let release = mirror.release(&status).await?;
         let release =
             release.ok_or_else(|| Error::failed(format!("the mirror {name} has no release record")))?;
+        if had_stopped
+            && let Some(why) = release.superseded(&Destination::connect(&self.cluster).await?.topics().await?)
+        {
+            return Err(Error::failed(format!(
+                "the mirror {name} had stopped already, and another cluster has taken over since: the {why}\n    next: if that \
+                 cluster is lost, run ottla mirror unfence with this cluster as both --bootstrap-server and --source; this \
+                 cluster has none of the later records"
+            )));
+        }
         self.remove_source_config(name).await?;
         for node in self.cluster.nodes() {
             let _ = timeout(METADATA_TIMEOUT, self.await_writable(node.id, &release)).await;

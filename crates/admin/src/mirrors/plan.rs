@@ -24,6 +24,8 @@ pub struct FailoverPlan {
     pub point_ms: Option<i64>,
     /// The topics that become writable.
     pub topics: Vec<ReleasedTopic>,
+    /// The source's topics that have no copy, and so are not released.
+    pub missing: Vec<String>,
     /// The number of groups whose offsets are set.
     pub groups: usize,
     /// The groups that have members at the destination, so that their offsets cannot be set.
@@ -78,7 +80,13 @@ impl FailoverPlan {
                 "the mirror has no consistent point yet\n    next: wait for one; {LATEST}"
             )));
         }
-        let mut plan = FailoverPlan { point_ms: status.point_ms, ..FailoverPlan::default() };
+        if copies.is_empty() {
+            return Err(Error::failed(
+                "the mirror has copied no topic\n    next: check its source and patterns; ottla mirror status shows problems".to_owned(),
+            ));
+        }
+        let missing = status.topics.keys().filter(|name| !copies.contains_key(*name)).cloned().collect();
+        let mut plan = FailoverPlan { point_ms: status.point_ms, missing, ..FailoverPlan::default() };
         plan.at.point.time_ms = status.point_ms.unwrap_or(0);
         plan.at.point.next_producer_id = recorded.map_or(0, |it| it.point.next_producer_id);
         for (name, copy) in copies {
@@ -288,6 +296,15 @@ mod tests {
         assert!(case.plan(false).is_err());
         let offset = &case.plan(true).unwrap().at.point.groups["g"]["old"][&0];
         assert_eq!((offset.offset, offset.leader_epoch), (4, -1));
+    }
+
+    #[test]
+    fn topics_without_a_copy_are_named_and_one_copy_is_needed() {
+        let mut case = Case::new();
+        case.status.topics.extend(["old", "gone"].map(|name| (name.to_owned(), Default::default())));
+        assert_eq!(case.plan(false).unwrap().missing, ["gone"]);
+        case.copies.clear();
+        assert!(case.plan(false).is_err() && case.plan(true).is_err());
     }
 
     #[test]

@@ -248,7 +248,14 @@ impl Admin {
             (mirror.status().await?, ReleaseOptions { latest: false, skip_active_groups });
         let source = Source::of(&mirror, &status, source).await?;
         let target = mirror.definition.target()?;
-        if status.release_offset.is_none() && status.open_request(target.release.as_ref()).is_none() {
+        let begun = mirror.release(&status).await?.map(|release| release.request);
+        let begun = begun.as_ref().or(status.open_request(target.release.as_ref()));
+        if begun.is_some_and(|request| !request.is_promotion) {
+            return Err(Error::failed(format!(
+                "the mirror {name} was failed over, so it cannot be promoted\n    next: ottla mirror failback saves what only the \
+                 source has, and makes it follow this cluster"
+            )));
+        } else if begun.is_none() {
             if target.paused {
                 return Err(Error::failed(format!(
                     "the mirror {name} is paused\n    next: ottla mirror resume {name}"
@@ -360,7 +367,9 @@ impl Admin {
     /// Lets producers write to the source again after a promotion, and returns the topics. If the promotion has succeeded, both
     /// clusters are writable afterwards. With `validate_only` it changes nothing.
     pub async fn unfence(&self, name: &str, source: &Cluster, validate_only: bool) -> Result<Vec<String>> {
-        let (source, before) = match self.find_mirror(name).await? {
+        // Without the destination, the source is given as both. Its own mirror of that name has the other direction.
+        let is_source = source.cluster_id() == self.cluster.cluster_id();
+        let (source, before) = match self.find_mirror(name).await?.filter(|_| !is_source) {
             Some(mirror) => {
                 let (status, target) = (mirror.status().await?, mirror.definition.target()?);
                 if status.open_request(target.release.as_ref()).is_some() {

@@ -1,6 +1,7 @@
 //! Tests of the command-line tools against real clusters.
 
 mod admin;
+mod mirror;
 
 use std::io::Write as _;
 use std::os::fd::OwnedFd;

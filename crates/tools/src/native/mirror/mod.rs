@@ -126,7 +126,7 @@ enum Command {
         #[arg(long)]
         skip_active_groups: bool,
     },
-    /// Let producers write to the source again, after a promotion was given up.
+    /// Let producers write to the source again, after a promotion was given up. If the destination is lost, give the source as -b too.
     Unfence {
         /// The mirror's name.
         name: String,
@@ -260,7 +260,8 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
             if !left.is_empty() {
                 text += &format!(
                     "these topics stay read-only: {}\nottla mirror create with the same name and source continues them, and a \
-                     failover then makes them writable\n",
+                     failover then makes them writable\nthe consistent point goes with the mirror: if the source is lost, fail over \
+                     instead\n",
                     show::names(&left)
                 );
             }

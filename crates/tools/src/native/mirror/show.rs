@@ -77,6 +77,8 @@ pub(super) fn status(status: &MirrorStatus) -> String {
             .map(|it| vec![it.name.clone(), it.partitions.to_string(), or_dash(it.lag), it.gaps.to_string()]);
         out.push('\n');
         table(&mut out, &["TOPIC", "PARTITIONS", "LAG", "GAPS"], rows.collect());
+    } else if status.state == "mirroring" {
+        out += "it copies nothing: the source has no topic that its patterns select\n";
     }
     for topic in &status.topics {
         out.extend(topic.problem.iter().map(|why| format!("{}: {why}\n", topic.name)));
@@ -101,6 +103,13 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
     table(&mut out, &["TOPIC", "PARTITIONS", "REMOVED"], rows.collect());
     for topic in &plan.topics {
         out.extend(topic.notes.iter().map(|note| format!("{}: {note}\n", topic.name)));
+    }
+    if !plan.missing.is_empty() {
+        let _ = writeln!(
+            out,
+            "these topics of the source have no copy here, and are not released: {}",
+            names(&plan.missing)
+        );
     }
     let removed: i64 = plan.topics.iter().map(|topic| topic.removed).sum();
     let _ = writeln!(
