@@ -222,7 +222,8 @@ impl Admin {
             )));
         }
         TopicFilter::new(mirror.topics.as_deref(), mirror.exclude.as_deref())?;
-        let replicas = self.cluster.nodes().len().clamp(1, 3);
+        // A broker that is down for a moment must not lower the replication factor for ever.
+        let replicas = self.cluster.describe_listed(false).await?.brokers.len().clamp(1, 3);
         let target =
             Target { source_cluster: mirror.source_cluster_id.clone(), current_at_ms, ..Target::default() };
         let text = |value: &dyn ToString| Some(value.to_string());

@@ -1,8 +1,12 @@
 //! `ottla mirror` with commands that are repeated, swapped or out of order.
 
+use std::time::Instant;
+
 use anyhow::{Result, ensure};
+use ottla_local_cluster::Topology;
 
 use super::Dev;
+use crate::support::{LIMIT, output_text, ready_cluster};
 
 impl Dev {
     fn mirror(&self, line: &str) -> Result<String> {
@@ -62,4 +66,21 @@ fn an_outdated_switch_is_refused() -> Result<()> {
     let done = second.mirror(&format!("unfence dr --source {} --yes", second.bootstrap))?;
     ensure!(done.contains("orders"), "{done}");
     Ok(())
+}
+
+#[test]
+fn a_stopped_broker_does_not_lower_the_replication_factor() -> Result<()> {
+    let (source, mut cluster) = (Dev::start()?, ready_cluster(Topology::split(3, 1))?);
+    cluster.stop(3, LIMIT)?;
+    let bootstrap = cluster.bootstrap();
+    output_text(&bootstrap, &["mirror", "create", "dr", "--source", &source.bootstrap], b"")?;
+    let words = ["kafka-topics", "--bootstrap-server", &bootstrap, "--describe"];
+    let start = Instant::now();
+    loop {
+        let topics = output_text(&bootstrap, &words, b"")?;
+        if topics.contains("__ottla_mirror.dr") || start.elapsed() > LIMIT {
+            ensure!(topics.contains("ReplicationFactor: 3"), "{topics}");
+            return Ok(());
+        }
+    }
 }
