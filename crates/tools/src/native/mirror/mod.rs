@@ -243,6 +243,13 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
                 None => cx.admin.describe_mirror(&name).await?,
             };
             cx.print(&status, &show::status(&status));
+            if let Some(topic) = status.topics.iter().find(|topic| wait.is_some() && topic.problem.is_some())
+            {
+                return Err(format!(
+                    "the point lacks the latest records of {}; the status has the cause",
+                    topic.name
+                ));
+            }
         }
         Command::Pause { name } => {
             cx.admin.pause_mirror(&name, PAUSE_TIMEOUT).await?;
