@@ -231,7 +231,7 @@ fn mirror(lab: &Lab) -> Result<()> {
         topics.any(|topic| topic["name"] == "orders" && topic["problem"].is_string())
     })?;
     write(&source, "later", &["three"])?;
-    drill::wait_for_mirror(lab, &nodes)?;
+    lab.fails(&(command("status") + " --wait 60"), "lacks the latest records of orders")?;
     lab.succeeds(&(command("failover") + " --yes"))?;
     write(&nodes, "orders", &["two"])?;
     ensure_values(&nodes, "orders", &["one", "two"])?;
