@@ -94,7 +94,8 @@ fn read_sources(path: &Path, out: &mut String) {
 #[test]
 fn every_supported_key_is_read() {
     let mut sources = String::new();
-    for name in ["broker", "client", "config", "metadata", "metrics", "quota", "security", "server"] {
+    for name in ["admin", "broker", "client", "config", "metadata", "metrics", "quota", "security", "server"]
+    {
         read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src"), &mut sources);
     }
     let has_literal = |name: &str| sources.contains(&format!("\"{name}\""));
