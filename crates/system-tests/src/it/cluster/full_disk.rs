@@ -140,7 +140,7 @@ fn some(system: System, small: &[i32]) -> Result<()> {
     let name = format!("cluster-full-disk-{}", small.len());
     let (mut nodes, ledger, disks) = cluster(system, &name, small)?;
     let mut clients = Clients::start(&nodes)?;
-    fill(&nodes, small, &disks)?;
+    fill(&mut nodes, small, &disks)?;
     until("those with room lead", &nodes, || {
         let view = nodes.view()?;
         Ok(view.partitions.values().all(|partition| !small.contains(&partition.leader)))
@@ -176,7 +176,7 @@ fn all(system: System) -> Result<()> {
     let everybody = [1, 2, 3];
     let (mut nodes, ledger, disks) = cluster(system, "cluster-full-disk-3", &everybody)?;
     let mut clients = Clients::start(&nodes)?;
-    fill(&nodes, &everybody, &disks)?;
+    fill(&mut nodes, &everybody, &disks)?;
     // With no other replica to take over, the full leader rejects the records.
     let (code, _) = produce(&nodes, BALLAST, 0, &batch::Batch::plain(1).bytes())?;
     ensure!(code == STORAGE_ERROR, "Produce to a full disk: error {code}, not {STORAGE_ERROR}");
@@ -198,7 +198,7 @@ fn all(system: System) -> Result<()> {
 /// Produces until each small disk is full, then uses up the reserved space with an unrelated file. With two
 /// small disks, only the first is used up; otherwise only one node could replicate, which is too few for
 /// acks=all.
-fn fill(nodes: &Nodes, small: &[i32], disks: &[Mounted]) -> Result<()> {
+fn fill(nodes: &mut Nodes, small: &[i32], disks: &[Mounted]) -> Result<()> {
     let big = batch::Batch::of(batch::record(0, &[b'x'; 500_000]), 1).bytes();
     until("the disks are full", nodes, || {
         if let Ok(port) = leader_port(nodes) {
@@ -208,7 +208,13 @@ fn fill(nodes: &Nodes, small: &[i32], disks: &[Mounted]) -> Result<()> {
         Ok(small.iter().all(|id| nodes.node(*id).log().contains(FULL)))
     })?;
     let taken = if disks.len() == 2 { &disks[..1] } else { disks };
-    taken.iter().try_for_each(|disk| disk.take_the_rest().map(drop))
+    for (id, disk) in small.iter().zip(taken) {
+        // A running node could release its reserve file meanwhile, and the unrelated file would take that space too.
+        nodes.pause(*id, true)?;
+        disk.take_the_rest()?;
+        nodes.pause(*id, false)?;
+    }
+    Ok(())
 }
 
 fn leader_port(nodes: &Nodes) -> Result<u16> {
