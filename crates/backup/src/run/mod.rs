@@ -88,8 +88,20 @@ pub async fn run(
     let topics = TopicFilter::new(options.topics.as_deref(), options.exclude.as_deref());
     let topics = topics.map_err(Error::refused)?.with_topic(&options.schemas_topic);
     let (cluster_id, mut stop) = (cluster.cluster_id(), pin!(stop));
+    let open = async {
+        loop {
+            match Writer::open(objects, &cluster_id, options, monitor.clone()).await {
+                // A continuous backup outlasts an outage at its start too.
+                Err(error) if error.kind() == crate::ErrorKind::Outage && !options.once => {
+                    monitor.log(&format!("{error}; trying again"));
+                    tokio::time::sleep(HEARTBEAT).await;
+                }
+                opened => return opened,
+            }
+        }
+    };
     let writer = tokio::select! {
-        writer = Writer::open(objects, &cluster_id, options, monitor.clone()) => writer?,
+        writer = open => writer?,
         () = &mut stop => return Ok(()),
     };
     let verb = if writer.origin == Origin::Run(0) { "beginning" } else { "continuing" };
