@@ -49,7 +49,7 @@ pub(super) fn decode(text: &str, allowed: &[String]) -> Result<Properties> {
     Ok(properties)
 }
 
-/// Whoever defines a mirror also chooses the server that gets the credentials, so a broker's own must be out of reach.
+/// The principal that defines a mirror also chooses the server that gets the credentials, so it must not use a broker's own.
 fn check(properties: &Properties, allowed: &[String]) -> Result<(), String> {
     let permit = |what: &str, place: &str| match place.is_empty() || allowed.iter().any(|it| it == place) {
         true => Ok(()),
