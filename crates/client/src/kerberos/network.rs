@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use ottla_base::sort::StableSort;
-use ottla_kerberos::{ErrorKind, KerberosError, Krb5Config};
+use ottla_kerberos::{ErrorKind, KdcExchange, KerberosError, Krb5Config};
 use ottla_security::kerberos::{InitiatorIo, name_servers};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
@@ -59,7 +59,7 @@ impl InitiatorIo for Network {
         let mut errors = Vec::new();
         for kdc in kdcs.into_iter().take(MAX_KDCS) {
             self.failed.retain(|failed| *failed != kdc);
-            match exchange(&kdc, KERBEROS_PREFIX, request, timeout) {
+            match exchange(&kdc, KERBEROS_PREFIX, request, timeout, check_kdc_reply) {
                 Ok(reply) => return Ok(reply),
                 Err(error) => errors.push(format!("{}:{}: {error}", kdc.0, kdc.1)),
             }
@@ -68,17 +68,28 @@ impl InitiatorIo for Network {
             }
             self.failed.push(kdc);
         }
-        let why = format!("no KDC of {} replied over TCP ({})", realm.escape_debug(), errors.join("; "));
+        let why = format!("no KDC of {} is available over TCP ({})", realm.escape_debug(), errors.join("; "));
         Err(KerberosError::new(ErrorKind::Temporary, why))
     }
 }
 
-/// Sends a message with a length of `prefix` bytes to each address of a server in turn, until one replies.
-fn exchange(server: &Address, prefix: usize, request: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
+fn check_kdc_reply(reply: &[u8]) -> io::Result<()> {
+    KdcExchange::check_available(reply).map_err(io::Error::other)
+}
+
+/// Sends a message with a length of `prefix` bytes to each address of a server in turn, until a reply passes `check`.
+fn exchange(
+    server: &Address,
+    prefix: usize,
+    request: &[u8],
+    timeout: Duration,
+    check: fn(&[u8]) -> io::Result<()>,
+) -> io::Result<Vec<u8>> {
     let framed = [&(request.len() as u32).to_be_bytes()[4 - prefix..], request].concat();
     let mut result = Err(io::Error::other("the name has no address"));
     for address in server.to_socket_addrs()? {
-        result = exchange_with(address, prefix, &framed, timeout);
+        result =
+            exchange_with(address, prefix, &framed, timeout).and_then(|reply| check(&reply).map(|()| reply));
         if result.is_ok() {
             break;
         }
@@ -130,8 +141,8 @@ fn kdcs_in_dns(servers: &[Address], realm: &str, timeout: Duration) -> io::Resul
         query.set_flags(PacketFlag::RECURSION_DESIRED);
         let name = Name::new(&name).map_err(io::Error::other)?;
         query.questions.push(Question::new(name, TYPE::SRV.into(), CLASS::IN.into(), false));
-        let response =
-            exchange(server, DNS_PREFIX, &query.build_bytes_vec().map_err(io::Error::other)?, timeout)?;
+        let query = query.build_bytes_vec().map_err(io::Error::other)?;
+        let response = exchange(server, DNS_PREFIX, &query, timeout, |_| Ok(()))?;
         let response = Packet::parse(&response).map_err(io::Error::other)?;
         if !matches!(response.rcode(), RCODE::NoError | RCODE::NameError) {
             return Err(io::Error::other(format!("the name server returned {:?}", response.rcode())));
@@ -216,14 +227,28 @@ mod tests {
         Krb5Config::parse(&text).unwrap()
     }
 
+    /// Returns a KRB-ERROR of the realm `A` with this code.
+    fn refusal(code: u8) -> Vec<u8> {
+        let start =
+            b"\x7e\x3d\x30\x3b\xa0\x03\x02\x01\x05\xa1\x03\x02\x01\x1e\xa4\x11\x18\x0f20260101000000Z\
+                      \xa5\x03\x02\x01\x00\xa6\x03\x02\x01";
+        let names = b"\xa9\x03\x1b\x01A\xaa\x0d\x30\x0b\xa0\x03\x02\x01\x00\xa1\x04\x30\x02\x1b\x00";
+        [&start[..], &[code], &names[..]].concat()
+    }
+
     #[test]
     fn a_kdc_that_failed_is_tried_last() {
         let oversized = serve(1, KERBEROS_PREFIX, |_| vec![0; MAX_REPLY_BYTES + 1]);
-        let (working, mut network) = (serve(2, KERBEROS_PREFIX, |request| request), Network::default());
-        let config = config(&[oversized, working], 60_000);
-        assert_eq!(network.send(&config, "A", &[7; 70_000]).unwrap(), [7; 70_000]);
-        assert_eq!(network.failed, [("127.0.0.1".to_owned(), oversized)]);
-        assert_eq!(network.send(&config, "A", b"again").unwrap(), b"again");
+        let malformed = serve(1, KERBEROS_PREFIX, |request| request);
+        let unavailable = serve(1, KERBEROS_PREFIX, |_| refusal(29));
+        let (working, mut network) = (serve(2, KERBEROS_PREFIX, |_| refusal(25)), Network::default());
+        let config = config(&[oversized, malformed, unavailable, working], 60_000);
+        assert_eq!(network.send(&config, "A", &[7; 70_000]).unwrap(), refusal(25));
+        assert_eq!(
+            network.failed,
+            [oversized, malformed, unavailable].map(|port| ("127.0.0.1".to_owned(), port))
+        );
+        assert_eq!(network.send(&config, "A", b"again").unwrap(), refusal(25));
         assert!(network.send(&config, "B", b"").unwrap_err().to_string().contains("Cannot locate KDC"));
     }
 

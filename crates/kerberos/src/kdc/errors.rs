@@ -5,6 +5,7 @@ use crate::error::KerberosError;
 use crate::messages::KrbError;
 
 pub(crate) const PREAUTH_REQUIRED: i32 = 25;
+pub(super) const UNAVAILABLE: i32 = 29;
 /// The most bytes of the sender's own text that a message quotes.
 const MAX_TEXT_BYTES: usize = 100;
 
@@ -36,7 +37,7 @@ pub(crate) fn describe(error: &KrbError<'_>) -> KerberosError {
         PREAUTH_REQUIRED => {
             (Rejected, "Additional pre-authentication required", "only encrypted timestamps are supported")
         }
-        29 => (Temporary, "A service is not available", ""),
+        UNAVAILABLE => (Temporary, "A service is not available", ""),
         31 => (StaleTicket, "Integrity check on decrypted field failed", KEYTAB),
         32 => (StaleTicket, "Ticket expired", ""),
         33 => (Temporary, "Ticket not yet valid", ""),

@@ -165,6 +165,20 @@ impl<'a> KdcExchange<'a> {
         Ok((server.realm().to_owned(), message))
     }
 
+    /// Checks that a reply comes from a working KDC, which may have refused the request.
+    ///
+    /// # Errors
+    /// The reply is malformed, or reports that the KDC is unavailable. Send the request to the realm's next KDC.
+    pub fn check_available(reply: &[u8]) -> Result<()> {
+        match decode::<{ tag::ERROR }, KrbError<'_>>(reply, "") {
+            Ok(error) if error.error_code == errors::UNAVAILABLE => Err(describe(&error)),
+            Ok(_) => Ok(()),
+            Err(_) => decode::<{ tag::AS_REP }, KdcRep<'_>>(reply, "")
+                .or_else(|_| decode::<{ tag::TGS_REP }, KdcRep<'_>>(reply, "the reply"))
+                .map(drop),
+        }
+    }
+
     /// Processes the reply to the last request. Returns `None` if another request is needed.
     ///
     /// # Errors
