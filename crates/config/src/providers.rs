@@ -14,7 +14,10 @@ use std::sync::Arc;
 use ottla_pattern::JavaPattern;
 use thiserror::Error;
 
+use crate::problem::Problem;
 use crate::properties::Properties;
+use crate::settings::Settings;
+use crate::suggest::edits;
 use crate::value::split_list;
 
 /// File and environment access for config providers.
@@ -209,6 +212,29 @@ pub fn references(value: &str) -> Vec<Reference<'_>> {
     found
 }
 
+/// Returns an error for each key that is meant to restrict what a provider reads, while that provider has no allowlist.
+pub(crate) fn misnamed_allowlists(settings: &Settings) -> Vec<Problem> {
+    let providers = Providers::declared(|key| settings.raw(key)).unwrap_or_default();
+    let error = |provider: &Provider| {
+        let parameter = match provider.kind {
+            Kind::File | Kind::Directory => "allowed.paths",
+            Kind::Environment => "allowlist.pattern",
+            Kind::KubernetesSecret | Kind::KubernetesConfigMap => return None,
+        };
+        let prefix = format!("config.providers.{}.", provider.name);
+        let intended = format!("{prefix}param.{parameter}");
+        let is_meant = |name: &&str| {
+            let Some(rest) = name.strip_prefix(&prefix) else { return false };
+            rest.to_lowercase().contains("allow") || edits(name, &intended) <= 2
+        };
+        let mut names = settings.iter().map(|(name, _)| name);
+        let name = names.find(is_meant).filter(|_| !settings.is_set(&intended))?;
+        let message = format!("{name} is not read, so a dynamic setting could refer to any file or variable");
+        Some(settings.problem(name, message).next(format!("write {intended}, or remove {name}")))
+    };
+    providers.0.iter().filter_map(error).collect()
+}
+
 impl Providers {
     /// Reads the provider declarations under `config.providers`.
     ///
@@ -342,8 +368,9 @@ impl Provider {
                     self.variables.as_ref().is_none_or(|pattern| pattern.matches(key) == Ok(true));
                 Ok(outside.variable(key).filter(|_| is_allowed))
             }
-            _ if path.is_empty() || !self.allows(path) => Ok(None),
             Kind::File => {
+                let Some(path) = self.allowed(path) else { return Ok(None) };
+                let path = path.as_str();
                 let bytes = outside.read(path).map_err(|error| unreadable(path, error.to_string()))?;
                 let file =
                     Properties::parse(path, &bytes).map_err(|error| unreadable(path, error.to_string()))?;
@@ -352,6 +379,7 @@ impl Provider {
             // The key must be a plain file name, which prevents path traversal.
             Kind::Directory if key.is_empty() || key.contains('/') || key == "." || key == ".." => Ok(None),
             Kind::Directory => {
+                let Some(path) = self.allowed(path) else { return Ok(None) };
                 let path = format!("{}/{key}", path.trim_end_matches('/'));
                 match outside.read(&path) {
                     Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
@@ -362,8 +390,12 @@ impl Provider {
         }
     }
 
-    /// Returns whether `path` is under an allowed path after `..` components are resolved lexically.
-    fn allows(&self, path: &str) -> bool {
+    /// Returns the path to read, if it is allowed. Its `..` components are resolved first, because after a symbolic link they
+    /// would lead to another file than the one that was checked.
+    fn allowed(&self, path: &str) -> Option<String> {
+        if self.paths.is_empty() {
+            return (!path.is_empty()).then(|| path.to_owned());
+        }
         let parts = |path: &str| -> Option<Vec<String>> {
             let mut parts = Vec::new();
             for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
@@ -371,13 +403,9 @@ impl Provider {
             }
             path.starts_with('/').then_some(parts)
         };
-        self.paths.is_empty()
-            || parts(path).is_some_and(|path| {
-                self.paths
-                    .iter()
-                    .filter_map(|allowed| parts(allowed))
-                    .any(|allowed| path.starts_with(&allowed))
-            })
+        let path = parts(path)?;
+        let mut allowed = self.paths.iter().filter_map(|allowed| parts(allowed));
+        allowed.any(|allowed| path.starts_with(&allowed)).then(|| format!("/{}", path.join("/")))
     }
 }
 
@@ -456,6 +484,8 @@ mod tests {
     fn allowlists_restrict_providers() {
         let paths = ("config.providers.file.param.allowed.paths", "/other,/secrets/");
         assert_eq!(resolved(&[paths], "${file:/secrets/a.properties:url}").as_deref(), Ok("http://x:1/"));
+        let behind_link = resolved(&[paths], "${file:/secrets/link/../a.properties:url}");
+        assert_eq!(behind_link.as_deref(), Ok("http://x:1/"), "the path that was checked is read");
         for outside in ["/secrets/../secrets2/a", "/secretsx/a", "secrets/a", "/other/../etc/a"] {
             let text = format!("${{file:{outside}:url}}");
             assert_eq!(resolved(&[paths], &text), Ok(text.clone()));

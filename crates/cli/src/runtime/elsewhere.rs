@@ -2,7 +2,7 @@
 //! the JAAS file named in `KAFKA_OPTS`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::io::{self, Read as _};
 
 use ottla_client::Properties;
 use ottla_config::providers::Outside;
@@ -12,13 +12,21 @@ use ottla_config::value::split_list;
 use ottla_security::jaas::{self, KERBEROS_MODULE, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 use ottla_security::jvm::SystemProperties;
 
+/// The size limit of a config provider's file. A dynamic setting may name any file, such as a log segment.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
 /// The files and the environment of this process, and the Kubernetes Secrets and ConfigMaps that its pod may read.
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessEnvironment;
 
 impl Outside for ProcessEnvironment {
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        std::fs::read(path)
+        let mut bytes = Vec::new();
+        std::fs::File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+        if bytes.len() as u64 > MAX_FILE_BYTES {
+            return Err(io::Error::other(format!("the file has more than {MAX_FILE_BYTES} bytes")));
+        }
+        Ok(bytes)
     }
 
     fn variable(&self, name: &str) -> Option<String> {

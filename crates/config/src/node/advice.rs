@@ -15,7 +15,7 @@ use crate::spelling::{self, unmeant_directory};
 use crate::value::{java_trim, split_list};
 
 /// The Java class name of the authorizer that enforces ACLs.
-const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+pub(super) const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// Keys of internal topics that are created only on first use. Every stock properties file sets them.
 const QUIET_PREFIXES: [&str; 2] = ["transaction.state.log.", "share.coordinator.state.topic."];
@@ -369,6 +369,8 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
     out.extend(super::plugins::unserved(config));
     out.extend(tiered::unserved(config));
     out.extend(super::revocation::misnamed(config));
+    out.extend(super::misnamed::restrictions(settings));
+    out.extend(providers::misnamed_allowlists(settings));
     const AUTHORIZER: &str = "authorizer.class.name";
     let class = settings.text(AUTHORIZER).unwrap_or_default();
     if !class.is_empty() && class != STANDARD_AUTHORIZER && class != opa::CLASS {

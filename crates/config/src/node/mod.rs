@@ -9,6 +9,7 @@ mod classes;
 mod legacy;
 mod listeners;
 mod load;
+mod misnamed;
 mod opa;
 pub mod plugins;
 mod revocation;

@@ -17,12 +17,12 @@ const URL: &str = "opa.authorizer.url";
 const ALLOW_ON_ERROR: &str = "opa.authorizer.allow.on.error";
 const CACHE_CAPACITY: &str = "opa.authorizer.cache.initial.capacity";
 const CACHE_SIZE: &str = "opa.authorizer.cache.maximum.size";
-const CACHE_SECONDS: &str = "opa.authorizer.cache.expire.after.seconds";
+pub(super) const CACHE_SECONDS: &str = "opa.authorizer.cache.expire.after.seconds";
 const METRICS: &str = "opa.authorizer.metrics.enabled";
-const STORE_PATH: &str = "opa.authorizer.truststore.path";
+pub(super) const STORE_PATH: &str = "opa.authorizer.truststore.path";
 const STORE_PASSWORD: &str = "opa.authorizer.truststore.password";
 const STORE_TYPE: &str = "opa.authorizer.truststore.type";
-const KEYS: [&str; 9] = [
+pub(super) const KEYS: [&str; 9] = [
     URL,
     ALLOW_ON_ERROR,
     CACHE_CAPACITY,

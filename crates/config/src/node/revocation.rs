@@ -1,6 +1,7 @@
 //! Whether a node checks certificates against CRLs.
 
 use super::NodeConfig;
+use super::plugins::PluginClient;
 use crate::problem::Problem;
 use crate::value::Value;
 
@@ -34,10 +35,14 @@ pub(super) fn misnamed(config: &NodeConfig) -> impl Iterator<Item = Problem> {
     let is_read = |name: &str| {
         let of_listener =
             |(listener, _): &(String, _)| name == format!("listener.name.{}.{KEY}", listener.to_lowercase());
-        name == KEY || config.listeners.protocols.iter().any(of_listener)
+        let of_client = |prefix: &&str| name.strip_prefix(*prefix) == Some(KEY);
+        name == KEY
+            || config.listeners.protocols.iter().any(of_listener)
+            || PluginClient::PREFIXES.iter().any(of_client)
     };
     let names = config.settings.iter().map(|(name, _)| name);
-    names.filter(move |name| name.contains("ottla.ssl.") && !is_read(name)).map(|name| {
+    let is_meant = |name: &str| name.contains("ottla.ssl.") || name.contains("ssl.crl.location");
+    names.filter(move |name| is_meant(name) && !is_read(name)).map(|name| {
         let problem = config
             .settings
             .problem(name, format!("{name} is not read, so revoked certificates would be accepted"));
@@ -87,6 +92,8 @@ mod tests {
             ("listener.name.C.ottla.ssl.crl.location", 1),
             ("listener.name.other.ottla.ssl.crl.location", 1),
             ("ottla.ssl.crl.locaton", 1),
+            ("ssl.crl.location", 1),
+            ("cruise.control.metrics.reporter.ottla.ssl.crl.location", 0),
         ] {
             let text = format!(
                 "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\nlisteners=C://:9093\n\

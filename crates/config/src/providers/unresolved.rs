@@ -14,6 +14,15 @@ pub(crate) const USUAL_NAMES: [&str; 3] = ["file", "dir", "env"];
 /// Substrings that suggest that a key holds a secret.
 pub(crate) const SECRET_WORDS: [&str; 5] = ["credential", "jaas", "pass", "pw", "secret"];
 
+/// The ends of the keys for which an empty value turns a check off, or trusts the machine's default CAs.
+const OFF_IF_EMPTY: [&str; 5] = [
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "opa.authorizer.truststore.path",
+    "ottla.ssl.crl.location",
+    "sasl.oauthbearer.expected.issuer",
+];
+
 /// Returns whether a key holds a secret. The keys of plug-ins are not in the key table, and are recognized by their names.
 pub(crate) fn holds_secret(key: &str) -> bool {
     let base = listener_base(key).unwrap_or(key);
@@ -38,13 +47,14 @@ impl Providers {
         replaced: &Replaced<'_>,
         is_named: impl Fn(&str) -> bool,
     ) -> Option<String> {
+        let is_empty = replaced.value.as_ref().is_some_and(|value| value.trim().is_empty());
+        if is_empty && OFF_IF_EMPTY.iter().any(|end| key.ends_with(end)) {
+            return Some(
+                "its config provider returned an empty value, which would lift the restriction".to_owned(),
+            );
+        }
         if !holds_secret(key) {
             return None;
-        }
-        // Without certificates, the machine's default trust store would apply.
-        let is_empty = replaced.value.as_ref().is_some_and(|value| value.trim().is_empty());
-        if is_empty && key.ends_with("ssl.truststore.certificates") {
-            return Some("its config provider returned no certificates".to_owned());
         }
         replaced.unresolved.iter().find_map(|outer| {
             // A `${` in an earlier password makes the next reference a part of a longer one.

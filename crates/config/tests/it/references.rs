@@ -70,8 +70,21 @@ fn an_unresolved_secret_in_the_file_stops_the_start_and_is_not_shown() {
             assert!(!format!("{errors:?}{warnings:?}").contains("zq"), "{errors:?}{warnings:?}");
         }
     }
-    assert_eq!(load("ssl.truststore.certificates=${env:EMPTY}").unserved.len(), 1);
+    for key in ["ssl.truststore.certificates", "ssl.truststore.location", "ottla.ssl.crl.location"] {
+        assert_eq!(load(&format!("{key}=${{env:EMPTY}}")).unserved.len(), 1, "{key}");
+    }
     assert_eq!(load("ssl.keystore.password=${env:EMPTY}").unserved, []);
+}
+
+#[test]
+fn a_mistyped_allowlist_stops_the_start() {
+    let errors = |key: &str| load(&format!("config.providers.{key}=/a")).unserved.len();
+    for key in ["files.allowed.paths", "files.param.alowed.paths", "env.param.allowed.paths"] {
+        assert_eq!(errors(key), 1, "{key}");
+    }
+    for key in ["files.param.allowed.paths", "env.param.allowlist.pattern", "files.param.other"] {
+        assert_eq!(errors(key), 0, "{key}");
+    }
 }
 
 #[test]
