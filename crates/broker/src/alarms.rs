@@ -20,7 +20,7 @@ pub(crate) enum Alarm {
     OfflineLog,
     /// A partition directory has been set aside. The subject is its path.
     StrayLog,
-    /// A stored setting cannot be read. The subject is the topic, or `listener NAME`.
+    /// A stored setting cannot be read. The subject is the topic, or a listener.
     InvalidSetting,
     /// A checkpoint file was lost. The subject is its path.
     LostCheckpoint,
@@ -66,6 +66,15 @@ impl Alarms {
     /// Returns the subjects of the alarms of one kind.
     pub(crate) fn subjects(&self, kind: Alarm) -> Vec<String> {
         self.0.lock().keys().filter(|(of, _)| *of == kind).map(|(_, subject)| subject.clone()).collect()
+    }
+
+    /// Returns the messages of the alarms of one kind whose subjects start with `prefix`.
+    pub(crate) fn messages(&self, kind: Alarm, prefix: &str) -> Vec<String> {
+        let raised = self.0.lock();
+        let from = raised.range((kind, prefix.to_owned())..);
+        from.take_while(|((of, subject), _)| *of == kind && subject.starts_with(prefix))
+            .map(|(_, it)| it.clone())
+            .collect()
     }
 
     /// Returns the health notices.

@@ -104,6 +104,8 @@ impl BrokerMetadataPublisher {
             self.config.set_complete();
             let alarms = &self.logs.replicas.brokers().alarms;
             self.secured.iter().for_each(|listener| listener.establish(&*self.config, alarms));
+            // Other brokers must reach this node's controller during log recovery.
+            self.metadata.set_credentials(image.clone());
             self.logs.replicas.begin();
             self.apply_roles(
                 &image,

@@ -18,7 +18,7 @@ use crate::dispatch::startup;
 use crate::dispatch::{self, Handler};
 use crate::handle::envelope::is_forwardable;
 use crate::reply::{CloseReason, Outcome, Reply};
-use crate::request::{Call, OwnedCall};
+use crate::request::{Call, OwnedCall, early};
 
 /// How long a request may take to reach an active controller and come back (`request.timeout.ms`).
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,14 +36,15 @@ pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     let handler = dispatch::handler_of(call)?;
     let is_starting = call.context.listener == Listener::Broker && !call.services().lifecycle.is_serving();
-    if is_starting && call.api() != ApiKey::ApiVersions {
+    if call.api() != ApiKey::ApiVersions && (is_starting || !early::admits(call)?) {
         startup::check(call)?;
         let owned = call.to_owned_call();
         return Ok(Outcome::Delayed(Box::pin(async move {
-            match startup::wait(&owned.call()).await? {
-                Some(reply) => Ok(reply),
-                None => route(&owned.call(), handler)?.reply(Err(CloseReason::Starting)).await,
+            if is_starting && let Some(reply) = startup::wait(&owned.call()).await? {
+                return Ok(reply);
             }
+            early::wait(&owned.call()).await?;
+            route(&owned.call(), handler)?.reply(Err(CloseReason::Starting)).await
         })));
     }
     route(call, handler)

@@ -10,12 +10,17 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     image: ArcSwap<Image>,
+    credentials: ArcSwap<Image>,
     offset: watch::Sender<i64>,
 }
 
 impl Default for MetadataCache {
     fn default() -> MetadataCache {
-        MetadataCache { image: ArcSwap::from_pointee(Image::default()), offset: watch::Sender::new(-1) }
+        MetadataCache {
+            image: ArcSwap::default(),
+            credentials: ArcSwap::default(),
+            offset: watch::Sender::new(-1),
+        }
     }
 }
 
@@ -24,9 +29,20 @@ impl MetadataCache {
         self.image.load_full()
     }
 
+    /// Returns the image with which clients are authenticated. At startup, it is ahead of the published one while the logs
+    /// are recovered.
+    pub(crate) fn credentials(&self) -> Arc<Image> {
+        self.credentials.load_full()
+    }
+
+    pub(crate) fn set_credentials(&self, image: Arc<Image>) {
+        self.credentials.store(image);
+    }
+
     /// Publishes a new image to clients.
     pub(crate) fn show(&self, image: Arc<Image>) {
         let offset = image.provenance.offset;
+        self.set_credentials(image.clone());
         self.image.store(image);
         self.offset.send_replace(offset);
     }

@@ -20,6 +20,7 @@ use tokio_rustls::server::TlsStream;
 use super::transport::Transport;
 use crate::dispatch::forwarding;
 use crate::reply::Outcome;
+use crate::request::early::EarlyLogin;
 use crate::request::memory::FREE_BYTES;
 use crate::request::session::{Login, Session, log_auth_failure, sasl_step};
 use crate::request::thread::NetThread;
@@ -59,10 +60,11 @@ pub(crate) async fn establish(
     thread: &Arc<NetThread>,
     stream: TcpStream,
     security: &Arc<ListenerSecurity>,
-    context: RequestContext,
+    mut context: RequestContext,
 ) -> Option<(Transport, RequestContext, Vec<u8>)> {
+    let (rules, early) = EarlyLogin::begin(&thread.services, security);
+    context.early = early;
     let peer = Arc::new(context);
-    let rules = security.current.load_full();
     let mut ahead = Vec::new();
     match negotiate(thread, (stream, &mut ahead), &rules, &peer).await {
         Ok((stream, principal, login)) => {
@@ -145,6 +147,11 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
             if !ready.is_ok_and(|ready| ready.is_ok()) {
                 return Err(HandshakeError::Disconnected);
             }
+        }
+        if let (Some(early), Some(mechanism)) = (&peer.early, login.sasl_mechanism())
+            && !early.prepare(services, peer.listener, mechanism).await
+        {
+            return Err(HandshakeError::Disconnected);
         }
         if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.sasl_mechanism(), &sasl.bearer)
             && login.pending_failure().is_none()

@@ -53,7 +53,7 @@ pub(crate) struct ConnectionHandle {
     active_ms: AtomicI64,
     /// The request for which the connection has reserved memory.
     receiving: Mutex<Option<Receiving>>,
-    /// Set if the listener checks them against CRLs.
+    /// The client's certificates, for checks against later CRLs.
     certificates: OnceLock<Box<ClientCertificates>>,
     close: Notify,
 }

@@ -11,7 +11,7 @@ use crate::security::ListenerSecurity;
 use crate::security::revocation::{ClientCertificates, RELOADED};
 
 impl ConnectionHandle {
-    /// Keeps the client's certificates if the listener checks revocation. Returns false if they were revoked after the TLS
+    /// Keeps the client's certificates. Returns false if they were revoked after the TLS
     /// handshake, in which case the connection must not be served.
     pub(super) fn watch_certificates(
         &self,

@@ -1,5 +1,6 @@
 //! A request and its context (principal, listener, connection state), as passed to handlers.
 
+pub(crate) mod early;
 pub(crate) mod memory;
 pub(crate) mod session;
 pub(crate) mod thread;
@@ -24,6 +25,7 @@ use crate::controller::{Client, Unavailable};
 use crate::coordinator::MemberConnection;
 use crate::fetch::{FetchSessionCache, LastSession};
 use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
+use crate::request::early::EarlyLogin;
 use crate::request::session::Session;
 use crate::request::thread::NetThread;
 use crate::security::issuer::ForwardedToken;
@@ -48,6 +50,8 @@ pub(crate) struct RequestContext {
     pub(crate) forwarded: bool,
     /// The SASL session, if the listener uses SASL.
     pub(crate) session: Option<Session>,
+    /// Set if a secured listener accepted the connection before the metadata was loaded.
+    pub(crate) early: Option<Arc<EarlyLogin>>,
     /// The token of the last authentication, if the listener forwards it with the principal.
     pub(crate) forwarded_token: Mutex<Option<ForwardedToken>>,
     /// The fetch session of a follower on this connection.
@@ -81,6 +85,7 @@ impl RequestContext {
             listener,
             forwarded: false,
             session: None,
+            early: None,
             forwarded_token: Mutex::default(),
             replica_session: FetchSessionCache::for_follower(),
             is_follower: AtomicBool::new(false),
@@ -107,6 +112,7 @@ impl RequestContext {
             principal: named(principal),
             forwarded: self.forwarded,
             session,
+            early: self.early.clone(),
             forwarded_token: Mutex::new(self.forwarded_token.lock().clone()),
             heartbeat_token: self.heartbeat_token.clone(),
             telemetry: self.telemetry.known(),

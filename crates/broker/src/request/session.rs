@@ -212,7 +212,7 @@ pub(crate) fn sasl_step(
     peer: &RequestContext,
 ) -> AuthenticatorStep {
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
-    let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
+    let (image, tokens) = (services.metadata.credentials(), services.tokens.as_deref());
     let users = Credentials { sasl, image, tokens, now_ms, forwarded: Cell::default() };
     let at = ListenerContext::new(&sasl.mechanisms, &users, &nonce, &*DECOY, now_ms);
     let is_logged = login.pending_failure().is_some();

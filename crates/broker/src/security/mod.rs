@@ -17,6 +17,7 @@ pub(crate) mod tokens;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -33,7 +34,7 @@ use tracing::warn;
 
 use crate::start_error::StartError;
 use issuer::Bearer;
-pub(crate) use renewal::{ConfigLevels, StoredConfig};
+pub(crate) use renewal::{ConfigLevels, StoredConfig, refusals};
 
 /// A secured listener and its current configuration. Key stores and credentials can be reloaded (certificate
 /// rotation) without affecting established connections.
@@ -41,6 +42,10 @@ pub(crate) struct ListenerSecurity {
     pub(crate) listener: Listener,
     /// It admits nobody while the stored settings cannot be loaded ([`SecurityConfig::is_refusing`]).
     pub(crate) current: ArcSwap<SecurityConfig>,
+    /// Set once a connection has seen that the initial metadata load is complete.
+    pub(crate) is_loaded: AtomicBool,
+    /// Stored settings have decided who may connect at some time since the start.
+    had_stored_access: AtomicBool,
     renewals: Mutex<renewal::Renewals>,
 }
 
@@ -200,6 +205,8 @@ impl ListenerSecurity {
         Ok(Some(Arc::new(ListenerSecurity {
             listener: listener.clone(),
             current,
+            is_loaded: AtomicBool::new(false),
+            had_stored_access: AtomicBool::new(false),
             renewals: Mutex::default(),
         })))
     }

@@ -33,13 +33,13 @@ pub(crate) struct ClientCertificates {
 }
 
 impl ClientCertificates {
-    /// Returns `None` if the listener does not check revocation.
+    /// Returns `None` if there are none. They are kept even without CRLs, which a dynamic setting may add.
     pub(crate) fn of(
         listener: &Arc<ListenerSecurity>,
         presented: &[CertificateDer<'static>],
     ) -> Option<ClientCertificates> {
-        let checks = listener.current.load().tls.as_ref()?.checks_revocation();
-        checks.then(|| ClientCertificates { listener: listener.clone(), presented: presented.to_vec() })
+        (!presented.is_empty())
+            .then(|| ClientCertificates { listener: listener.clone(), presented: presented.to_vec() })
     }
 
     /// Returns the reason if one of them is revoked now.

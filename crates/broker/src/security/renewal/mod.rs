@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_config::NodeConfig;
@@ -16,6 +17,14 @@ use super::provided::hide_provided;
 use super::{ListenerConfig, ListenerSecurity, Sasl, SecurityConfig};
 use crate::alarms::{Alarm, Alarms};
 use crate::start_error::StartError;
+
+/// The start of the alarm's subject while a listener refuses all connections.
+const REFUSING: &str = "refusing listener ";
+
+/// Returns the alarms of the listeners that refuse all connections.
+pub(crate) fn refusals(alarms: &Alarms) -> Vec<String> {
+    alarms.messages(Alarm::InvalidSetting, REFUSING)
+}
 
 /// The node's static and dynamic configuration.
 pub(crate) trait ConfigLevels {
@@ -42,8 +51,6 @@ pub(super) struct Renewals {
     /// The last renewal failed.
     has_failed: bool,
     has_alarm: bool,
-    /// Stored settings decided who may connect before the listener was established.
-    had_stored_access: bool,
     /// The open connections were authenticated with settings that no longer apply.
     has_stale_connections: bool,
 }
@@ -67,6 +74,7 @@ impl ListenerConfig<'_> {
             Some(key) if key.starts_with("ssl.truststore.") => {
                 self.protocol.uses_tls() && !matches!(self.client_auth(), Ok(ClientAuth::None))
             }
+            Some("ottla.ssl.crl.location") => self.protocol.uses_tls(),
             Some(key) if key.starts_with("ssl.") => self.protocol.uses_tls() && !is_key_store(key),
             Some("principal.builder.class") => true,
             Some(key) => {
@@ -128,10 +136,10 @@ impl ListenerSecurity {
         let missing = unapplied.into_iter().find(|(name, _)| keys.decides_access(name)).map(|(_, why)| why);
         let has_stored_access =
             missing.is_some() || keys.dynamic_keys().any(|name| keys.decides_access(name));
+        self.had_stored_access.fetch_or(has_stored_access, Ordering::SeqCst);
         let is_missing = missing.is_some();
         let failure = missing.or_else(|| self.replace(&config).err().map(|error| error.to_string()));
         state.has_failed = failure.is_some();
-        state.had_stored_access |= has_stored_access;
         // Old metadata may name files that are rightly gone, and controllers need their listeners to learn the rest.
         let is_decisive = is_complete && !state.is_established;
         let (name, mut alarm) = (&self.listener.name, None);
@@ -165,14 +173,18 @@ impl ListenerSecurity {
         if is_decisive && !self.current.load().is_refusing() {
             state.is_established = true;
             // A listener that has refused has no connections from before.
-            state.has_stale_connections |= state.had_stored_access && !state.has_alarm;
+            state.has_stale_connections |= self.had_stored_access() && !state.has_alarm;
         }
         let had_alarm = std::mem::replace(&mut state.has_alarm, alarm.is_some());
         if let Some(alarm) = alarm {
             let next =
                 "restore the file, or delete the dynamic setting through another listener or the controller";
             let message = format!("{}; {next}", hide_provided(dynamic.file(), alarm));
-            alarms.raise(Alarm::InvalidSetting, self.alarm_subject(), message);
+            alarms.raise(
+                Alarm::InvalidSetting,
+                self.alarm_subject(self.current.load().is_refusing()),
+                message,
+            );
         } else if had_alarm {
             self.clear_alarm(alarms);
             info!("listener {name} has loaded its stored security settings");
@@ -191,8 +203,13 @@ impl ListenerSecurity {
             drop(state);
             self.renew(dynamic, alarms);
         } else {
-            (state.is_established, state.has_stale_connections) = (true, state.had_stored_access);
+            (state.is_established, state.has_stale_connections) = (true, self.had_stored_access());
         }
+    }
+
+    /// Returns whether stored settings have decided who may connect at some time since the start.
+    pub(crate) fn had_stored_access(&self) -> bool {
+        self.had_stored_access.load(Ordering::SeqCst)
     }
 
     /// Returns whether stored settings that decide who may connect are waiting to be loaded.
@@ -207,12 +224,14 @@ impl ListenerSecurity {
     }
 
     pub(crate) fn clear_alarm(&self, alarms: &Alarms) {
-        alarms.clear(Alarm::InvalidSetting, self.alarm_subject());
+        for is_refusing in [false, true] {
+            alarms.clear(Alarm::InvalidSetting, self.alarm_subject(is_refusing));
+        }
     }
 
     /// No topic has a space in its name.
-    fn alarm_subject(&self) -> String {
-        format!("listener {}", self.listener.name)
+    fn alarm_subject(&self, is_refusing: bool) -> String {
+        format!("{}{}", if is_refusing { REFUSING } else { "listener " }, self.listener.name)
     }
 
     /// Validates `config` and uses it for new connections.

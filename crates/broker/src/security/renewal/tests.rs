@@ -57,6 +57,7 @@ impl Stage {
     fn admits(&self) -> (String, usize) {
         let rules = self.listener.current.load();
         assert_eq!(rules.is_refusing(), rules.tls.is_none());
+        assert_eq!(refusals(&self.alarms).len(), usize::from(rules.is_refusing()));
         let user = rules.sasl.as_ref().unwrap().passwords.keys().next().cloned();
         (user.unwrap_or_else(|| "nobody".to_owned()), self.alarms.notices().len())
     }
@@ -71,6 +72,7 @@ fn a_start_without_its_stored_access_settings_admits_nobody_until_they_are_delet
         (TRUST, "/none/ca.pem"),
         ("listener.name.ext.ssl.truststore.password", "${env:GONE}"),
         ("listener.name.ext.ssl.client.auth", "${env:GONE}"),
+        ("listener.name.ext.ottla.ssl.crl.location", "${env:GONE}"),
     ] {
         let stage = Stage::new();
         stage.store(&[(JAAS, &user("earlier", "a"))]).store(&[lost]);
