@@ -30,6 +30,9 @@ pub struct NodeReport {
     pub notices: Vec<String>,
     /// Those warnings that concern neither the disks nor the quorum.
     pub other_notices: Vec<String>,
+    /// Those warnings that name a listener which refuses all connections.
+    #[serde(default)]
+    pub refusals: Vec<String>,
     pub connections: u64,
     /// Like the other rates, an average of the last minute.
     pub bytes_in_per_second: f64,

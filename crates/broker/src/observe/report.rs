@@ -12,6 +12,7 @@ use ottla_status::report::{
 };
 
 use crate::lifecycle::clock::wall_ms;
+use crate::security;
 use crate::services::Services;
 use crate::storage::dirs::VolumeStatus;
 
@@ -78,6 +79,7 @@ impl Services {
         let stopped = self.quotas.storage_notice().into_iter().collect();
         report.other_notices =
             first([self.replicas.brokers().alarms.notices(), self.cleaners.warnings(), stopped].concat());
+        report.refusals = first(security::refusals(&self.replicas.brokers().alarms));
         report.connections = self.network.threads().values().map(|it| connections(&it.lock())).sum();
         [report.bytes_in_per_second, report.bytes_out_per_second, report.records_in_per_second] =
             self.with_history(NodeHistory::rates).map(rounded);

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::controller::{ControllerHost, VoterProgress, led_by};
 use crate::lifecycle::Phase;
+use crate::security;
 use crate::services::Services;
 
 /// The longest time that the leader holds a voter's fetch. A fetch that completes later than this after the start of
@@ -41,6 +42,10 @@ impl Services {
                     "replicas that have not joined the ISR since this broker started: {count}"
                 ));
             }
+        }
+        // The next node to restart may lack the same file.
+        if !security::refusals(&self.replicas.brokers().alarms).is_empty() {
+            obstacles.push("a listener refuses all connections, because its stored security settings cannot be loaded; see the log".to_owned());
         }
         RestartCheck::new(obstacles, Vec::new())
     }

@@ -3,6 +3,7 @@
 
 mod disk;
 mod health;
+mod refusals;
 mod survey;
 #[cfg(test)]
 mod tests;

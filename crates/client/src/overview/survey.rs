@@ -5,10 +5,10 @@ use std::ops::Deref;
 
 use ottla_base::sort::StableSort;
 
-use super::{Disk, Health, View, disk};
+use super::{Disk, Health, View, disk, refusals};
 use crate::{Cluster, ClusterError};
 
-/// A [`View`] plus the state of the log directories. It dereferences to the view.
+/// A [`View`] plus the state of the log directories and listeners. It dereferences to the view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Survey {
@@ -16,6 +16,8 @@ pub struct Survey {
     pub view: View,
     /// The log directories of the brokers that responded.
     pub disks: Vec<Disk>,
+    /// A message for each listener of a live broker that refuses connections.
+    refusals: Vec<String>,
 }
 
 impl Survey {
@@ -34,15 +36,18 @@ impl Survey {
     pub async fn fetch_with(cluster: &Cluster, quorum: bool) -> Result<Survey, ClusterError> {
         let mut survey = Survey::from(View::fetch_with(cluster, quorum).await?);
         if !cluster.of_controllers() {
-            survey.disks = disk::fetch(cluster, &survey.view.brokers).await;
+            let brokers = &survey.view.brokers;
+            (survey.refusals, survey.disks) =
+                tokio::join!(refusals::fetch(cluster, brokers), disk::fetch(cluster, brokers));
         }
         Ok(survey)
     }
 
-    /// Returns the problems of the view and of the disks, most severe first.
+    /// Returns the problems of the view, the disks and the listeners, most severe first.
     pub fn problems(&self) -> Vec<(Health, String)> {
         let mut all = self.view.problems();
         all.extend(self.disks.iter().filter_map(Disk::problem));
+        all.extend(self.refusals.iter().map(|refusal| (Health::Degraded, refusal.clone())));
         all.stable_sort_by_key(|(health, _)| Reverse(*health));
         all
     }
@@ -56,7 +61,7 @@ impl Survey {
 impl From<View> for Survey {
     /// Creates a survey without disk information.
     fn from(view: View) -> Survey {
-        Survey { view, disks: Vec::new() }
+        Survey { view, disks: Vec::new(), refusals: Vec::new() }
     }
 }
 
