@@ -11,7 +11,7 @@ use super::TopicPlan;
 use crate::capture::SourceTopic;
 
 /// Returns whether a setting describes a topic's place in one cluster, and is neither copied nor removed.
-pub(super) fn is_local(key: &str) -> bool {
+pub(crate) fn is_local(key: &str) -> bool {
     key.ends_with(".replication.throttled.replicas")
         || key.starts_with(STATE_KEY)
         || key.starts_with("ottla.mirror.")

@@ -69,7 +69,12 @@ fn differences(topic: &DestinationTopic, plan: &TopicPlan) -> Vec<(String, Optio
     let all = set
         .map(|(key, value)| (key.clone(), Some(value.clone())))
         .chain(removed.map(|key| (key.clone(), None)));
-    all.filter(|(key, _)| !is_local(key)).collect()
+    let mut all: Vec<_> = all.filter(|(key, _)| !is_local(key)).collect();
+    // The controller lets only a request that repeats the state change a copy's policy.
+    if all.iter().any(|(key, _)| key == "cleanup.policy") {
+        all.push((STATE_KEY.to_owned(), topic.state.as_ref().map(ToString::to_string)));
+    }
+    all
 }
 
 impl<'a> Preparation<'a> {

@@ -10,7 +10,7 @@ use crate::lifecycle::clock::wall_ms;
 const STATES: [&str; 6] = ["starting", "mirroring", "paused", "stopping", "stopped", "failed"];
 const STATE: Family =
     gauge("ottla_mirror_state", "1 for the current state of a mirror that this broker runs.");
-const FAMILIES: [Family; 4] = [
+const FAMILIES: [Family; 5] = [
     gauge(
         "ottla_mirror_lag_records",
         "Offsets that a mirror's source has and this cluster has not committed.",
@@ -21,6 +21,10 @@ const FAMILIES: [Family; 4] = [
     ),
     counter("ottla_mirror_bytes_total", "Bytes of batches that a mirror has read from its source."),
     gauge("ottla_mirror_failed_topics", "Topics of a mirror that have a problem."),
+    counter(
+        "ottla_mirror_gaps_total",
+        "Times that a mirror's source has deleted records before they were copied.",
+    ),
 ];
 
 impl Mirrors {
@@ -38,6 +42,9 @@ impl Mirrors {
                 Some(host.bytes.load(Ordering::Relaxed) as f64),
                 Some(status.map_or(0, |it| it.topics.iter().filter(|topic| topic.problem.is_some()).count())
                     as f64),
+                status.map(|it| {
+                    it.topics.iter().map(|topic| topic.gaps as f64).fold(0.0, |sum, gaps| sum + gaps)
+                }),
             ];
             mirrors.push((host.name.as_str(), state, values));
         }

@@ -157,6 +157,10 @@ impl Host for Broker {
         self.replicas.image().topics.id_of(name)
     }
 
+    fn topic_settings(&self, name: &str) -> Option<Arc<BTreeMap<String, String>>> {
+        self.replicas.image().configs.of(&ConfigResource::topic(name)).cloned()
+    }
+
     fn make_conditional(&self, batch: &mut [u8], end_offset: i64) {
         // The agent knows only committed records, which no election replaces.
         AppendCondition { end_offset, last_epoch: -1 }.write(batch);

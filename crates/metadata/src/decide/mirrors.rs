@@ -1,5 +1,6 @@
 //! The rules for the topic `__ottla_mirror.NAME`, whose settings define a mirror and whose records hold its progress.
 
+use ottla_base::import::{ImportState, Phase, STATE_KEY};
 use ottla_protocol::error_code::ErrorCode;
 
 use super::{ApiError, View};
@@ -22,6 +23,24 @@ pub(super) fn check_partitions(topic: &str, count: usize) -> Result<(), ApiError
     if is_mirror(topic) && count != 1 {
         let message = format!("The mirror's topic {topic} must have exactly one partition.");
         return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
+    }
+    Ok(())
+}
+
+/// Checks the `changed` keys of a request that is not a mirror's own. A mirror sets other settings back, and retention spares its
+/// copies, but the records that a cleaner has removed would stay lost.
+pub(super) fn check_copy_policy<'a>(
+    topic: &str,
+    current: &ConfigMap,
+    mut changed: impl Iterator<Item = &'a String>,
+) -> Result<(), ApiError> {
+    let state = current.get(STATE_KEY).and_then(|text| text.parse::<ImportState>().ok());
+    let is_copy = state.is_some_and(|it| it.phase == Phase::Copying && it.owner.starts_with("mirror."));
+    if is_copy && changed.any(|key| key == "cleanup.policy") {
+        let message = format!(
+            "Cannot change cleanup.policy of {topic}, because it is a mirror's copy. Change it at the source, or after a failover."
+        );
+        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
     }
     Ok(())
 }

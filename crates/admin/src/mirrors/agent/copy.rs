@@ -74,6 +74,7 @@ pub(super) async fn run(session: &Session<'_>, mut journal: Journal<'_>) -> Resu
         let source = connect_source(session, &cluster, &mut status).await?;
         let mut options = CaptureOptions::new(session.definition.filter()?);
         options.bytes_per_second = session.latest.borrow().throttle;
+        options.awaits_schemas = true;
         options.next_producer_id = last.as_ref().map_or(0, |last| last.point.next_producer_id);
         let now = Instant::now();
         let copier = Copier {
@@ -114,7 +115,8 @@ async fn inherit(
     destination: &Destination,
     status: &mut Status,
 ) -> Result<()> {
-    let copies = plan::copies(destination.topics().await?, &session.owner);
+    let (mut topics, filter) = (destination.topics().await?, session.definition.filter()?);
+    let copies = plan::copies(topics.clone(), &session.owner);
     let known_ms = session.definition.target()?.current_at_ms;
     let mut wanted = Vec::new();
     for (name, copy) in &copies {
@@ -136,7 +138,9 @@ async fn inherit(
             }
         }
     }
-    status.inherited = Some(copies.values().map(|copy| uuid_text::encode(&copy.id)).collect());
+    // A failback may hand over any of them later, with its records.
+    topics.retain(|name, _| filter.matches(name) || copies.contains_key(name));
+    status.inherited = Some(topics.values().map(|topic| uuid_text::encode(&topic.id)).collect());
     Ok(())
 }
 
@@ -284,13 +288,20 @@ impl Copier<'_> {
                 appended.map_err(|why| Error::failed(why.to_string()))?;
             }
             CaptureEvent::Skipped { partition, from, to, is_gap } => {
+                let is_gap =
+                    is_gap || topics::is_missed(self.last.as_deref(), &self.status.topics, &partition, to);
                 if self.destination.importer().skip(&partition, from, to) && is_gap {
                     warn!(
                         "[Mirror {}] the source has deleted the offsets {from} to {} of {partition} before they were copied",
                         self.session.definition.name,
                         to - 1
                     );
-                    self.status.topics.entry(partition.topic.to_string()).or_default().gaps += 1;
+                    // It is recorded at once, because a later session cannot see a gap that batches follow.
+                    let count = |status: &mut Status| {
+                        status.topics.entry(partition.topic.to_string()).or_default().gaps += 1;
+                    };
+                    count(&mut self.status);
+                    self.shared.found.send_modify(|(status, _)| count(status));
                 }
             }
             CaptureEvent::Diverged { partition, source } => {
@@ -549,11 +560,28 @@ impl Copier<'_> {
         if self.found_at.elapsed() > Duration::from_millis(1_500) {
             self.publish();
         }
-        if self.retry_at.is_some_and(|at| at <= Instant::now()) {
+        if self.forget_changed_copies() || self.retry_at.is_some_and(|at| at <= Instant::now()) {
             self.follow().await
         } else {
             Ok(ControlFlow::Continue(()))
         }
+    }
+
+    /// Forgets the plans of the followed copies whose settings were changed here. Returns whether there are any.
+    fn forget_changed_copies(&mut self) -> bool {
+        let (Session { host, definition, .. }, count) = (self.session, self.prepared.len());
+        self.prepared.retain(|name, plan| {
+            let is_changed = self.followed.contains_key(name)
+                && host.topic_settings(name).is_some_and(|own| topics::has_other_settings(&own, &plan.configs));
+            if is_changed {
+                warn!(
+                    "[Mirror {}] topic {name}: its settings differ from the source's, and are set back; change them at the source",
+                    definition.name
+                );
+            }
+            !is_changed
+        });
+        self.prepared.len() < count
     }
 
     fn publish(&mut self) {

@@ -8,8 +8,10 @@ mod journal;
 mod release;
 mod topics;
 
+use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -56,6 +58,9 @@ pub trait Host {
 
     /// Returns the ID of a topic in its metadata.
     fn topic_id(&self, name: &str) -> Option<Uuid>;
+
+    /// Returns a topic's own settings in its metadata.
+    fn topic_settings(&self, name: &str) -> Option<Arc<BTreeMap<String, String>>>;
 
     /// Marks a batch so that it is appended only if the log ends at `end_offset`.
     fn make_conditional(&self, batch: &mut [u8], end_offset: i64);

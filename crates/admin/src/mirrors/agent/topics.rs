@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_import::{ImportState, Phase, Point, STATE_KEY};
+use ottla_import::{ImportState, PartitionId, Phase, Point, STATE_KEY};
 
 use crate::capture::SourceTopic;
+use crate::import::is_local;
 use crate::mirrors::plan::Topics;
 use crate::mirrors::records::{RecordedPoint, TopicStatus};
 
@@ -45,6 +46,25 @@ pub(super) fn problem(
         }
         Some(_) => return None,
     })
+}
+
+/// Returns whether a copy's own settings differ from the planned ones.
+pub(super) fn has_other_settings(own: &BTreeMap<String, String>, planned: &BTreeMap<String, String>) -> bool {
+    own.iter().filter(|(key, _)| !is_local(key)).ne(planned)
+}
+
+/// Returns whether a copy without records has missed some, if the source's log starts at `start`. Whatever was deleted before
+/// the first point, or before a topic is copied again, is only where the copy begins.
+pub(super) fn is_missed(
+    last: Option<&RecordedPoint>,
+    topics: &BTreeMap<String, TopicStatus>,
+    at: &PartitionId,
+    start: i64,
+) -> bool {
+    let Some(last) = last else { return false };
+    let id = topics.get(&*at.topic).and_then(|topic| topic.id.as_ref());
+    last.copies.get(&*at.topic).is_none_or(|copy| Some(copy) == id)
+        && last.point.partition(&at.topic, at.index).map_or(0, |it| it.end_offset) < start
 }
 
 /// Adds the last cuts and offsets of the copies that `point` lacks. Returns `None` if it goes back behind `last`, up to which
@@ -141,6 +161,31 @@ mod tests {
             point.groups.entry("g".to_owned()).or_default().insert((*name).to_owned(), offsets);
         }
         point
+    }
+
+    #[test]
+    fn an_added_changed_or_removed_setting_is_a_difference() {
+        let settings = |text: &str| -> BTreeMap<String, String> {
+            let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+            pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        };
+        let differs = |own| has_other_settings(&settings(own), &settings("retention.ms=5"));
+        assert!(!differs("ottla.import=x leader.replication.throttled.replicas=* retention.ms=5"));
+        assert_eq!(["", "retention.ms=1", "cleanup.policy=compact retention.ms=5"].map(differs), [true; 3]);
+    }
+
+    #[test]
+    fn records_that_were_deleted_since_the_last_point_are_missed() {
+        let topics = |id: &str| -> BTreeMap<_, _> {
+            [("a".to_owned(), TopicStatus { id: Some(id.to_owned()), ..TopicStatus::default() })].into()
+        };
+        let last = next_point(point(&[("a", 5)]), None, &topics("1"));
+        let missed = |id, name: &str, index, start| {
+            is_missed(last.as_ref(), &topics(id), &PartitionId::new(name, index), start)
+        };
+        assert!(missed("1", "a", 0, 6) && missed("1", "a", 1, 1) && missed("1", "new", 0, 1));
+        assert!(!missed("1", "a", 0, 5) && !missed("2", "a", 0, 6));
+        assert!(!is_missed(None, &topics("1"), &PartitionId::new("a", 0), 6));
     }
 
     #[test]

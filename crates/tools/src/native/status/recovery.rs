@@ -33,6 +33,7 @@ struct Mirror<'a> {
     point_age_ms: Option<i64>,
     overdue: bool,
     failed_topics: usize,
+    gaps: u64,
     problem: Option<&'a str>,
 }
 
@@ -56,6 +57,7 @@ impl<'a> Copies<'a> {
             point_age_ms: status.point_age_ms(now_ms),
             overdue: status.is_overdue(now_ms),
             failed_topics: status.failed_topics(),
+            gaps: status.topics.iter().map(|topic| topic.gaps).fold(0, u64::saturating_add),
             problem: status.problem.as_deref(),
         };
         Copies {
@@ -90,10 +92,14 @@ impl<'a> Copies<'a> {
                 ]
             });
             table(&mut out, &["name", "source", "state", "lag", "point"], rows.collect());
-            for Mirror { name, problem, failed_topics, .. } in mirrors {
+            for Mirror { name, problem, failed_topics, gaps, .. } in mirrors {
                 note(&mut out, name, *problem);
                 let failed = format!("{failed_topics} of its topics failed; see ottla mirror status {name}");
                 note(&mut out, name, (*failed_topics > 0).then_some(&failed));
+                let missed = format!(
+                    "its source deleted records before they were copied; see ottla mirror status {name}"
+                );
+                note(&mut out, name, (*gaps > 0).then_some(&missed));
             }
         }
         out
@@ -140,7 +146,7 @@ mod tests {
         .unwrap();
         let mirrors: Vec<MirrorStatus> = from_value(json!([
             {"name": "dr", "source": "k:1", "state": "mirroring", "lag": 7, "point_ms": 0, "problem": "late",
-             "topics": [{"name": "t", "problem": "recreated"}, {"name": "u"}]},
+             "topics": [{"name": "t", "problem": "recreated"}, {"name": "u", "gaps": 1}]},
             {"name": "old", "source": "k:2", "state": "paused", "point_ms": 0},
         ]))
         .unwrap();
@@ -159,6 +165,7 @@ mirrors
   old  k:2    paused    -   2 h ago
   dr: late
   dr: 1 of its topics failed; see ottla mirror status dr
+  dr: its source deleted records before they were copied; see ottla mirror status dr
 ";
         assert_eq!(Copies::of(Some(&backups), Some(&mirrors), 10_000_000).text(), expected);
     }
