@@ -3,6 +3,7 @@
 //! Its progress is the import states of the old source's topics, so it continues when it is run again.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::definition::owner;
-use super::logs::{Log, epoch_ends, to_each};
+use super::logs::{self, Log, epoch_ends, to_each};
 use super::plan::Topics;
 use super::records::{Release, State};
 use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, groups, tail};
@@ -38,7 +39,7 @@ pub struct FailbackPlan {
     pub groups: Vec<String>,
     /// Those of them that have members at the old source, which prevents that.
     pub active_groups: Vec<String>,
-    /// The files with the tails, after the failback.
+    /// The files with the tails and heads, after the failback.
     pub saved: Vec<PathBuf>,
     #[serde(skip)]
     cuts: Offsets,
@@ -52,15 +53,17 @@ pub struct FailbackPlan {
 pub struct FailbackTopic {
     /// Its name.
     pub name: String,
-    /// The records that only the old source has.
+    /// The records after the cuts, which only the old source has.
     pub tails: Vec<Tail>,
+    /// The records before the cuts that are saved too: those that the new primary no longer has, or all if the topic is deleted.
+    pub heads: Vec<Tail>,
     /// Whether the old source's topic is deleted, and copied again from the start.
     pub is_copied_again: bool,
     /// Why it is copied again, or left alone.
     pub note: Option<String>,
 }
 
-/// The records of a partition that were never mirrored, or were removed by the failover.
+/// Records of a partition that are saved, because the failback removes them from the old source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Tail {
@@ -68,7 +71,7 @@ pub struct Tail {
     pub partition: i32,
     /// The first offset that the old source still has.
     pub from: i64,
-    /// Its log end offset.
+    /// The offset after the last one.
     pub to: i64,
     /// Where the first transaction begins that was open at `from`, and that the new primary has aborted. The old source may have
     /// committed such transactions, so their earlier batches are saved too.
@@ -101,6 +104,12 @@ fn obstacle(cut: i64, replicas: &[Report]) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+/// Returns the offsets before `cut` that must be saved. The reverse mirror deletes those below the primary's log start offset. A
+/// topic that is deleted would otherwise depend on the primary until it is copied, and on what the primary has compacted.
+fn head(log_start: i64, cut: i64, primary_start: i64, is_saved_whole: bool) -> Range<i64> {
+    log_start..if is_saved_whole { cut } else { primary_start.min(cut) }
 }
 
 impl Admin {
@@ -147,13 +156,7 @@ impl Admin {
             }
             existing = Some((mirror, is_reverse));
         }
-        let primary_topics = Destination::connect(primary).await?.topics().await?;
-        if let Some(why) = release.superseded(&primary_topics) {
-            return Err(Error::failed(format!(
-                "{} is no longer the primary: its {why}\n    next: give the cluster that has taken over last as --source",
-                reverse.source
-            )));
-        }
+        let primary_topics = primary_topics(primary, &reverse.source, &release).await?;
         (reverse.topics, reverse.exclude) = (forward.definition.topics, forward.definition.exclude);
         reverse.source_cluster_id = Some(primary.cluster_id());
         match self.create_mirror_topic(name, &reverse, None, true).await {
@@ -171,6 +174,20 @@ impl Admin {
             reverse,
             existing,
         })
+    }
+}
+
+/// Describes the topics of the cluster that has taken over. Fails if it has handed them on.
+async fn primary_topics(primary: &Cluster, address: &str, release: &Release) -> Result<Topics> {
+    let topics = async { Destination::connect(primary).await?.topics().await };
+    let topics = topics
+        .await
+        .map_err(|why| Error::failed(format!("failed to read the topics of {address}: {why}")))?;
+    match release.superseded(&topics) {
+        Some(why) => Err(Error::failed(format!(
+            "{address} is no longer the primary: its {why}\n    next: give the cluster that has taken over last as --source"
+        ))),
+        None => Ok(topics),
     }
 }
 
@@ -223,30 +240,51 @@ impl Failback {
             self.destination.ask_replicas(to_each(&topics, &self.owner, &Command::Inspect)).await?;
         let mut plan =
             FailbackPlan { cuts: self.common_prefixes(&leaders).await?, ..FailbackPlan::default() };
+        let shared = plan.cuts.iter().filter(|(_, cut)| **cut > 0).map(|(at, _)| at.clone());
+        let starts = logs::starts(&self.primary, shared).await?;
         for (name, topic) in &topics {
             let mut planned =
                 FailbackTopic { name: name.clone(), note: self.staleness(name), ..FailbackTopic::default() };
+            let mut partitions = Vec::new();
             for partition in 0..topic.partitions {
                 let id = PartitionId::new(name.as_str(), partition);
                 let (Some(leader), Some(replicas)) = (leaders.get(&id), replicas.get(&id)) else {
                     return Err(Error::failed(format!("{id} has not reported its log")));
                 };
-                let cut = plan.cuts[&TopicPartition::new(name.as_str(), partition)];
+                let at = TopicPartition::new(name.as_str(), partition);
+                let cut = plan.cuts[&at];
                 planned.note = planned.note.or(obstacle(cut, replicas).map(|why| format!("{id} {why}")));
-                let (from, to) = (cut.max(leader.log_start), leader.end_offset);
-                if from < to {
-                    let mut aborted = BTreeMap::new();
-                    if cut > leader.log_start {
-                        let (at, topic_id) =
-                            (TopicPartition::new(name.as_str(), partition), self.primary_topics[name].id);
-                        aborted =
-                            Log { cluster: self.primary.clone(), at, topic_id }.aborted_across(cut).await?;
-                    }
-                    let aborted_from = aborted.values().min().map(|first| leader.log_start.max(*first));
-                    planned.tails.push(Tail { partition, from, to, aborted_from, aborted });
-                }
+                partitions.push((at, cut, leader));
             }
             planned.is_copied_again = planned.note.is_some();
+            let primary = &self.primary_topics[name];
+            // A tiered topic may not fit on any disk, and is never compacted.
+            let is_tiered = primary.configs.get("remote.storage.enable").is_some_and(|it| it == "true");
+            for (at, cut, leader) in partitions {
+                let (partition, primary_start) = (at.partition, starts.get(&at).copied().unwrap_or(cut));
+                let head = head(leader.log_start, cut, primary_start, planned.is_copied_again && !is_tiered);
+                let (from, to, unsaved) =
+                    (cut.max(leader.log_start), leader.end_offset, head.end.max(head.start));
+                if from < to {
+                    let mut aborted = BTreeMap::new();
+                    if unsaved < cut {
+                        let log = Log { cluster: self.primary.clone(), at, topic_id: primary.id };
+                        aborted = log.aborted_across(cut).await?;
+                    }
+                    let aborted_from = aborted.values().min().map(|first| unsaved.max(*first));
+                    planned.tails.push(Tail { partition, from, to, aborted_from, aborted });
+                }
+                if !head.is_empty() {
+                    let (from, to) = (head.start, head.end);
+                    planned.heads.push(Tail {
+                        partition,
+                        from,
+                        to,
+                        aborted_from: None,
+                        aborted: BTreeMap::new(),
+                    });
+                }
+            }
             planned.note = planned
                 .note
                 .map(|why| format!("is deleted here and copied again from the start, because {why}"));
@@ -327,20 +365,35 @@ impl Failback {
     pub async fn run(&self, dir: &Path, limit: Duration, progress: Progress<'_>) -> Result<FailbackPlan> {
         check_groups(&self.plan().await?)?;
         tail::check_dir(dir)?;
-        let plan = self.cut(dir, progress).await.map_err(|why| {
+        let steps = async {
+            let plan = self.cut(dir, limit, progress).await?;
+            self.start_mirror(limit).await.map(|()| plan)
+        };
+        steps.await.map_err(|why| {
             Error::failed(format!(
-                "{why}\nthis cluster's topics may be read-only now; the same command continues the failback"
+                "{why}\nthis cluster's topics may be read-only now; the same command continues the failback. If {} is lost, \
+                 ottla mirror failover {} --latest makes them writable",
+                self.reverse.source, self.name
             ))
-        })?;
-        self.start_mirror(limit).await.map(|()| plan)
+        })
     }
 
     /// Makes the topics read-only, and hands them over to the reverse mirror without their tails.
-    async fn cut(&self, dir: &Path, progress: Progress<'_>) -> Result<FailbackPlan> {
-        if let Some((mirror, false)) = &self.existing {
-            self.old.delete_topic_by_id(mirror.log.topic_id).await?;
-        }
+    async fn cut(&self, dir: &Path, limit: Duration, progress: Progress<'_>) -> Result<FailbackPlan> {
         let topics = self.topics().await?.0;
+        // The mirror comes first, because only its failover makes the topics writable without the primary.
+        match &self.existing {
+            Some((_, true)) if topics.is_empty() => {}
+            Some((_, true)) => self.old.pause_mirror(&self.name, limit).await?,
+            earlier => {
+                if let Some((mirror, _)) = earlier {
+                    self.old.delete_topic_by_id(mirror.log.topic_id).await?;
+                }
+                self.old
+                    .create_mirror_topic(&self.name, &self.reverse, Some(self.release.time_ms), false)
+                    .await?;
+            }
+        }
         let state =
             |name: &str, phase| Some(ImportState::new(phase, &self.owner, self.primary_topics[name].id));
         for (name, topic) in &topics {
@@ -359,7 +412,7 @@ impl Failback {
         let mut truncations = Vec::new();
         for topic in plan.topics.iter().filter(|topic| topics.contains_key(&topic.name)) {
             let (name, id) = (topic.name.as_str(), topics[&topic.name].id);
-            for tail in &topic.tails {
+            for tail in topic.heads.iter().chain(&topic.tails) {
                 let log = Log {
                     cluster: self.old.cluster.clone(),
                     at: TopicPartition::new(name, tail.partition),
@@ -378,10 +431,17 @@ impl Failback {
             }
         }
         if !plan.saved.is_empty() {
-            progress(&format!("saved the tails in {} files below {}", plan.saved.len(), dir.display()));
+            progress(&format!("saved the records in {} files below {}", plan.saved.len(), dir.display()));
         }
-        self.settle(truncations, "removed its tail on every replica", |it| it.verdict == Verdict::Done)
-            .await?;
+        // Saving may have taken long, and nothing is removed unless the primary still has the topics.
+        let current = primary_topics(&self.primary, &self.reverse.source, &self.release).await?;
+        if let Some(name) = topics
+            .keys()
+            .find(|name| current.get(*name).is_none_or(|it| it.id != self.primary_topics[*name].id))
+        {
+            return Err(Error::failed(format!("{name} was deleted at {}", self.reverse.source)));
+        }
+        // The offsets go first: after a failover in between, a group beyond a log's end would skip new records.
         let index = self.old.topic_index().await?;
         for (group, kind, offsets) in &plan.lowered {
             let results = self.old.alter_group_offsets(*kind, group, offsets, &index).await.and_then(all_ok);
@@ -389,14 +449,16 @@ impl Failback {
                 Error::failed(format!("failed to lower the offsets of the group {group}: {why}"))
             })?;
         }
+        self.settle(truncations, "removed its tail on every replica", |it| it.verdict == Verdict::Done)
+            .await?;
         for topic in plan.topics.iter().filter(|topic| topics.contains_key(&topic.name)) {
             let (name, id) = (topic.name.as_str(), topics[&topic.name].id);
+            // Before a deletion, the controller confirms that no failover has released the topic meanwhile.
+            let next = if topic.is_copied_again { Phase::Truncating } else { Phase::Copying };
+            let change = TopicChange::new(id, state(name, Phase::Truncating), state(name, next));
+            self.destination.change_topic(name, &change).await?;
             if topic.is_copied_again {
                 self.old.delete_topic_by_id(id).await?;
-            } else {
-                let change =
-                    TopicChange::new(id, state(name, Phase::Truncating), state(name, Phase::Copying));
-                self.destination.change_topic(name, &change).await?;
             }
         }
         Ok(plan)
@@ -428,18 +490,6 @@ impl Failback {
     }
 
     async fn start_mirror(&self, limit: Duration) -> Result<()> {
-        match &self.existing {
-            Some((_, true)) => {
-                self.old
-                    .resume_mirror(&self.name, self.reverse.throttle, Some(&self.reverse.properties))
-                    .await?
-            }
-            _ => {
-                self.old
-                    .create_mirror_topic(&self.name, &self.reverse, Some(self.release.time_ms), false)
-                    .await?
-            }
-        }
         let until = Instant::now() + limit;
         let mirror = loop {
             match self.old.mirror(&self.name).await {
@@ -450,6 +500,9 @@ impl Failback {
                 _ => sleep(POLL_INTERVAL).await,
             }
         };
+        // A new mirror's topic may have no leader yet.
+        mirror.wait(limit, "started", |_| Ok(Some(()))).await?;
+        self.old.resume_mirror(&self.name, self.reverse.throttle, Some(&self.reverse.properties)).await?;
         mirror
             .wait(limit, "begun to copy", |status| Ok((status.state == State::Mirroring).then_some(())))
             .await
@@ -481,5 +534,12 @@ mod tests {
         assert_eq!(obstacle(7, &[report(0, 0), report(7, 7)]), None);
         assert!(obstacle(7, &[report(0, 0), report(0, 8)]).is_some());
         assert!(obstacle(7, &[report(8, 0), report(0, 0)]).is_some());
+    }
+
+    #[test]
+    fn what_the_primary_lacks_before_the_cut_is_saved() {
+        assert_eq!([0, 5, 9].map(|start| head(2, 7, start, false).count()), [0, 3, 5]);
+        assert_eq!(head(2, 7, 0, true), 2..7);
+        assert!(head(8, 7, 9, true).is_empty());
     }
 }

@@ -47,7 +47,7 @@ impl Admin {
         }
         let (recorded, destination) =
             (mirror.point(&status).await?, Destination::connect(&self.cluster).await?);
-        let copies = plan::copies(destination.topics().await?, &owner);
+        let copies = plan::releasable(destination.topics().await?, &owner);
         let reports = plan::inspect(&destination, &copies, &owner).await?;
         match FailoverPlan::new(&status, recorded.as_ref(), &copies, &reports, options.latest) {
             Ok(plan) => Ok(Some(FailoverPlan {

@@ -15,7 +15,7 @@ use ottla_protocol::messages::offset_for_leader_epoch_request::{
 };
 use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
 use ottla_protocol::wire::Records;
-use ottla_records::Entry;
+use ottla_records::{BatchIter, ControlRecord, Entry};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -27,6 +27,8 @@ use crate::{Error, Offsets, Result, by_topic};
 /// How long a request is repeated while leaders change, or a remote segment is loaded.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The size of the markers of about 3,000 open transactions.
+const MARKERS_BYTES: i32 = 256 << 10;
 
 /// Returns whether a request may succeed if it is sent again.
 pub(super) fn is_transient(error: &Error) -> bool {
@@ -67,15 +69,32 @@ pub(super) async fn ends(
     partitions: impl IntoIterator<Item = TopicPartition>,
     isolation: Isolation,
 ) -> Result<Offsets> {
-    let wanted: Vec<_> = partitions.into_iter().map(|at| (at, OffsetSpec::Latest)).collect();
-    let mut ends = Offsets::new();
+    list_offsets(cluster, partitions, OffsetSpec::Latest, isolation).await
+}
+
+/// Returns the log start offsets. Fails unless every partition has one.
+pub(super) async fn starts(
+    cluster: &Cluster,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+) -> Result<Offsets> {
+    list_offsets(cluster, partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted).await
+}
+
+async fn list_offsets(
+    cluster: &Cluster,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+    spec: OffsetSpec,
+    isolation: Isolation,
+) -> Result<Offsets> {
+    let wanted: Vec<_> = partitions.into_iter().map(|at| (at, spec)).collect();
+    let mut offsets = Offsets::new();
     for (at, found) in cluster.list_offsets(&wanted, isolation).await? {
         let failed = |code: ErrorCode| {
             Error::rejected(code, Some(format!("ListOffsets for {at} failed with {}", code.name())))
         };
-        ends.insert(at.clone(), found.map_err(failed)?.offset);
+        offsets.insert(at.clone(), found.map_err(failed)?.offset);
     }
-    Ok(ends)
+    Ok(offsets)
 }
 
 /// Returns the highest leader epoch up to the given one that each log has, and its end. Omits the logs that cannot tell.
@@ -116,6 +135,16 @@ fn no_batch() -> Error {
     Error::rejected(ErrorCode::OffsetNotAvailable, Some("no batch was returned".to_owned()))
 }
 
+/// Returns the producers of the ABORT markers among the markers with which `bytes` begins.
+fn leading_aborts(bytes: &[u8]) -> Vec<i64> {
+    let markers = BatchIter::new(bytes).map_while(Result::ok).take_while(|batch| batch.is_control());
+    let aborted = markers.filter_map(|batch| {
+        let marker = ControlRecord::parse(&batch.plain_records()?.next()?.ok()?).ok()?;
+        matches!(marker, ControlRecord::EndTransaction { commit: false, .. }).then_some(batch.producer_id)
+    });
+    aborted.collect()
+}
+
 /// One partition of a cluster.
 #[derive(Clone)]
 pub(super) struct Log {
@@ -154,26 +183,23 @@ impl Log {
         Ok(data)
     }
 
-    /// Returns the aborted transactions that began before `offset` and ended at or after it: the first offset, by producer ID.
+    /// Returns the aborted transactions that began before `offset` and ended at or after it: the first offset, by producer ID. That
+    /// is 0 if compaction has left only the marker.
     pub(super) async fn aborted_across(&self, offset: i64) -> Result<BTreeMap<i64, i64>> {
         let fetched = retried(|| async {
-            let data = self.fetch_once(offset, 1, Isolation::ReadCommitted).await?;
-            let is_empty = data.records.as_ref().and_then(Records::as_bytes).is_none_or(|it| it.is_empty());
-            if is_empty && data.last_stable_offset > offset {
+            let data = self.fetch_once(offset, MARKERS_BYTES, Isolation::ReadCommitted).await?;
+            let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+            if bytes.is_empty() && data.last_stable_offset > offset {
                 return Err(no_batch());
             }
-            Ok(data.aborted_transactions.unwrap_or_default())
+            let mut aborted: BTreeMap<_, _> = leading_aborts(&bytes).into_iter().map(|id| (id, 0)).collect();
+            let listed = data.aborted_transactions.iter().flatten().filter(|it| it.first_offset < offset);
+            aborted.extend(listed.map(|it| (it.producer_id, it.first_offset)));
+            Ok(aborted)
         });
-        match fetched.await {
-            Ok(aborted) => Ok(aborted
-                .iter()
-                .filter(|it| it.first_offset < offset)
-                .map(|it| (it.producer_id, it.first_offset))
-                .collect()),
-            // Retention has removed their records.
-            Err(why) if why.is(ErrorCode::OffsetOutOfRange) => Ok(BTreeMap::new()),
-            Err(why) => Err(Error::failed(format!("failed to fetch {} at offset {offset}: {why}", self.at))),
-        }
+        fetched
+            .await
+            .map_err(|why| Error::failed(format!("failed to fetch {} at offset {offset}: {why}", self.at)))
     }
 
     /// Returns at least one whole batch from `offset` on, which must be below the high watermark, and their end.
@@ -205,5 +231,28 @@ impl Log {
         let ends = ends(&self.cluster, [self.at.clone()], Isolation::ReadUncommitted).await?;
         let end = only(ends.into_values().collect())?;
         Ok((if end == 0 { Status::default() } else { self.record(end - 1).await? }, end))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_records::control::end_transaction_batch;
+    use ottla_records::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn only_the_aborts_before_the_first_record_are_a_releases() {
+        let marker = |offset, producer, commit| end_transaction_batch(offset, 0, 0, (producer, 0), commit, 0);
+        let mut record = BatchBuilder::new(3);
+        record.append(&NewRecord::new(1, None, None));
+        let log = [
+            marker(0, 7, false),
+            marker(1, 8, true),
+            marker(2, 9, false),
+            record.build(),
+            marker(4, 6, false),
+        ];
+        assert_eq!(leading_aborts(&log.concat()), [7, 9]);
     }
 }

@@ -224,8 +224,9 @@ impl Admin {
         TopicFilter::new(mirror.topics.as_deref(), mirror.exclude.as_deref())?;
         // A broker that is down for a moment must not lower the replication factor for ever.
         let replicas = self.cluster.describe_listed(false).await?.brokers.len().clamp(1, 3);
-        let target =
-            Target { source_cluster: mirror.source_cluster_id.clone(), current_at_ms, ..Target::default() };
+        // A failback resumes its mirror once the tails are removed.
+        let (source_cluster, paused) = (mirror.source_cluster_id.clone(), current_at_ms.is_some());
+        let target = Target { paused, source_cluster, current_at_ms, ..Target::default() };
         let text = |value: &dyn ToString| Some(value.to_string());
         let configs = [
             ("cleanup.policy", text(&"compact")),
@@ -284,7 +285,8 @@ impl Admin {
     /// mirror of the same name releases them.
     pub async fn delete_mirror(&self, name: &str, validate_only: bool) -> Result<Vec<String>> {
         let mirror = self.mirror(name).await?;
-        let copies = plan::copies(Destination::connect(&self.cluster).await?.topics().await?, &owner(name));
+        let copies =
+            plan::releasable(Destination::connect(&self.cluster).await?.topics().await?, &owner(name));
         // Without read-only topics, nothing depends on the records, so they need not be readable.
         if !copies.is_empty() {
             match mirror.status().await {

@@ -48,12 +48,20 @@ pub struct ReleasedTopic {
     pub notes: Vec<String>,
 }
 
-/// Keeps the topics that the mirror copies or releases. One that is frozen or truncated belongs to the other direction.
-pub(super) fn copies(mut topics: Topics, owner: &str) -> Topics {
-    topics.retain(|_, it| {
-        it.state.as_ref().is_some_and(|state| state.owner == owner && state.phase >= Phase::Copying)
-    });
+fn owned_from(mut topics: Topics, owner: &str, phase: Phase) -> Topics {
     topics
+        .retain(|_, it| it.state.as_ref().is_some_and(|state| state.owner == owner && state.phase >= phase));
+    topics
+}
+
+/// Keeps the topics that the mirror copies or releases. One that is frozen belongs to the other direction.
+pub(super) fn copies(topics: Topics, owner: &str) -> Topics {
+    owned_from(topics, owner, Phase::Copying)
+}
+
+/// Keeps the copies, and the topics that an unfinished failback has made read-only.
+pub(super) fn releasable(topics: Topics, owner: &str) -> Topics {
+    owned_from(topics, owner, Phase::Truncating)
 }
 
 pub(super) async fn inspect(destination: &Destination, copies: &Topics, owner: &str) -> Result<Reports> {
@@ -90,7 +98,7 @@ impl FailoverPlan {
         plan.at.point.time_ms = status.point_ms.unwrap_or(0);
         plan.at.point.next_producer_id = recorded.map_or(0, |it| it.point.next_producer_id);
         for (name, copy) in copies {
-            let Some(state) = copy.state.as_ref().filter(|state| state.phase == Phase::Copying) else {
+            let Some(state) = copy.state.as_ref().filter(|state| state.phase <= Phase::Copying) else {
                 return Err(Error::failed(format!(
                     "a release of {name} has begun, and this mirror has no record of its point\n    next: delete that topic"
                 )));
@@ -105,7 +113,7 @@ impl FailoverPlan {
                 )));
             }
             // Its records may be older than the mirror, so their absence from the point does not make them new.
-            let is_unknown = cut.is_none() && status.inherited.as_ref().is_none_or(|ids| ids.contains(&id));
+            let is_unknown = cut.is_none() && (state.phase == Phase::Truncating || status.may_predate(&id));
             let (mut partitions, mut removed) = (Vec::new(), 0);
             for index in 0..copy.partitions {
                 let at = PartitionId::new(name.as_str(), index);
@@ -136,6 +144,10 @@ impl FailoverPlan {
                 partitions.push(chosen);
             }
             let note = match cut.map(|cut| cut.partitions.len()) {
+                _ if state.phase == Phase::Truncating => Some(
+                    "its failback is unfinished, and it keeps what it has now; a tail that was removed is only in the saved files"
+                        .to_owned(),
+                ),
                 _ if latest => None,
                 None if is_unknown => {
                     Some("is in no point, and keeps what was copied; transactions may be partial".to_owned())
@@ -305,6 +317,16 @@ mod tests {
         assert_eq!(case.plan(false).unwrap().missing, ["gone"]);
         case.copies.clear();
         assert!(case.plan(false).is_err() && case.plan(true).is_err());
+    }
+
+    #[test]
+    fn a_topic_of_an_unfinished_failback_keeps_its_records() {
+        let mut case = Case::new();
+        for (name, phase) in [("new", Phase::Truncating), ("inherited", Phase::Frozen)] {
+            case.copies.get_mut(name).unwrap().state.as_mut().unwrap().phase = phase;
+        }
+        case.copies = releasable(case.copies, "mirror.dr");
+        assert_eq!(ends(&case.plan(false).unwrap()), [10, 7, 0]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use super::definition::{ReleaseOptions, ReleaseRequest, Target, owner};
 use super::groups::{self, Group};
 use super::logs::{self, Log};
 use super::records::Status;
-use super::{Mirror, Progress};
+use super::{Mirror, Progress, plan};
 use crate::acl::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
 use crate::import::Destination;
 use crate::{Admin, Error, ErrorKind, GroupType, Offsets, Result, TopicIndex};
@@ -396,6 +396,14 @@ impl Admin {
             });
         }
         let (index, fenced) = (TopicIndex::of(&metadata), source.describe(&names).await?.fenced);
+        if let Some(importing) = source.importing.as_ref().filter(|_| fenced.is_empty())
+            && let Some(topic) = plan::releasable(importing.topics().await?, &source.owner).keys().next()
+        {
+            return Err(Error::failed(format!(
+                "nothing is fenced, but {topic} is read-only for the mirror or its failback\n    next: if the other cluster is lost, run ottla \
+                 mirror failover {name} against the cluster that has that topic"
+            )));
+        }
         for topic in fenced.iter().filter(|_| !validate_only) {
             source.set(topic, &index, false).await?;
         }

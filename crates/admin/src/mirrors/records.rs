@@ -62,7 +62,7 @@ pub(super) struct Status {
     pub(super) point_offset: Option<i64>,
     pub(super) release_offset: Option<i64>,
     pub(super) source_cluster: Option<String>,
-    /// The IDs of the topics that a failback or an earlier mirror of this name has left. `None` until they were listed.
+    /// The IDs of the selected topics that are older than the mirror, as after a failback. `None` until they were listed.
     pub(super) inherited: Option<BTreeSet<String>>,
     /// The ID of the last release request that was refused, and the reason.
     pub(super) refusal: Option<(String, String)>,
@@ -119,6 +119,11 @@ impl Status {
     pub(super) fn open_request<'a>(&self, request: Option<&'a ReleaseRequest>) -> Option<&'a ReleaseRequest> {
         let is_refused = |id: &str| self.refusal.as_ref().is_some_and(|(refused, _)| refused == id);
         request.filter(|request| self.state != State::Stopped && !is_refused(&request.id))
+    }
+
+    /// Returns whether the topic with this ID may have records that the mirror has not copied itself.
+    pub(super) fn may_predate(&self, id: &str) -> bool {
+        self.inherited.as_ref().is_none_or(|ids| ids.contains(id))
     }
 
     /// Returns the first topic that has a problem, with that.

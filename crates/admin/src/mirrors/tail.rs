@@ -115,6 +115,9 @@ pub(super) async fn save(log: &Log, tail: &Tail, dir: &Path) -> Result<Vec<PathB
                     saved.extend_from_slice(entry.bytes());
                 }
                 rest = &rest[entry.bytes().len()..];
+                if entry.last_offset() >= offsets.end - 1 {
+                    break;
+                }
             }
             draft.write(&saved).map_err(|why| failed(&why))?;
             offset = end;

@@ -7,7 +7,7 @@ use ottla_base::clock::now_ms;
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_import::importer::Event;
-use ottla_import::{PartitionId, PartitionPoint, Point, TopicPoint};
+use ottla_import::{PartitionId, PartitionPoint, Phase, Point, TopicChange, TopicPoint};
 use tokio::time::{Instant, interval_at, sleep, timeout};
 use tracing::{info, warn};
 
@@ -37,8 +37,10 @@ impl Session<'_> {
         let (cluster, options) = (journal.log.cluster.clone(), request.options);
         let destination = Destination::connect(&cluster).await?;
         let recorded = journal.point().await?;
-        let copies =
-            plan::copies(self.local_topics(&destination, journal.status.topics.keys()).await?, &self.owner);
+        let copies = plan::releasable(
+            self.local_topics(&destination, journal.status.topics.keys()).await?,
+            &self.owner,
+        );
         let until = Instant::now() + COMMIT_TIMEOUT;
         let reports = loop {
             let reports = plan::inspect(&destination, &copies, &self.owner).await?;
@@ -89,9 +91,11 @@ impl Session<'_> {
             let mut destination = Destination::connect(&cluster).await?;
             let topics = self.local_topics(&destination, release.at.copies.keys()).await?;
             // A topic whose creation was in flight is released afterwards, because the others may be steps ahead.
-            let (recorded, late): (Topics, Topics) = plan::copies(topics, &self.owner)
+            let (recorded, mut late): (Topics, Topics) = plan::releasable(topics, &self.owner)
                 .into_iter()
                 .partition(|(name, copy)| release.at.copies.get(name) == Some(&uuid_text::encode(&copy.id)));
+            // Those are released empty, so one that the mirror has not created stays read-only instead.
+            late.retain(|_, copy| !journal.status.may_predate(&uuid_text::encode(&copy.id)));
             let (copies, mut point) = if recorded.is_empty() {
                 (late, Point::default())
             } else {
@@ -106,7 +110,13 @@ impl Session<'_> {
                 }
             }
             for (name, copy) in copies {
-                let Some(state) = copy.state else { continue };
+                let Some(mut state) = copy.state else { continue };
+                if state.phase == Phase::Truncating {
+                    let copying = state.in_phase(Phase::Copying);
+                    let change = TopicChange::new(copy.id, Some(state), Some(copying.clone()));
+                    destination.change_topic(&name, &change).await?;
+                    state = copying;
+                }
                 let source_id = uuid_text::encode(&state.source_topic_id);
                 let cut = point
                     .topics

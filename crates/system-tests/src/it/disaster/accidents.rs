@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::{ensure_no_topic, ensure_values, write, write_topic};
+use super::{ensure_no_topic, ensure_values, switches, write, write_topic};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::rig::client::{Client, Layout};
 use crate::cluster::rig::{TIMEOUT, wait_for};
@@ -18,7 +18,7 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 7] = [
+    let tests: [(&str, &str, Test); 11] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
@@ -30,6 +30,14 @@ pub fn run(tally: &mut Tally, _: System) {
             "a mirror follows new topics, pauses, and keeps a topic that the source recreates",
             mirror,
         ),
+        (
+            "settings",
+            "a mirror sets a copy's settings back, and reports a gap in an empty one",
+            switches::gaps_and_settings,
+        ),
+        ("kills", "a mirror's failover, failback and promotion survive a kill at each step", switches::kills),
+        ("heads", "a mirror's failback saves the older records that it removes", switches::heads),
+        ("primary", "a mirror fails over if the primary is lost during its failback", switches::lost_primary),
     ];
     for (dir, name, test) in tests {
         tally.check(name, || Lab::new(&format!("disaster-accidents/{dir}"))?.run(test));

@@ -3,6 +3,7 @@
 pub mod accidents;
 pub mod security;
 pub mod store;
+mod switches;
 
 use anyhow::{Context, Result, ensure};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use ottla_admin::mirrors::{FailbackPlan, FailoverPlan, Fence, ReleaseOptions};
+use ottla_admin::mirrors::{FailbackPlan, FailbackTopic, FailoverPlan, Fence, ReleaseOptions, Tail};
 use ottla_base::clock::now_ms;
 use ottla_status::recovery::MirrorStatus;
 
@@ -38,7 +38,7 @@ pub(super) fn list(mirrors: &[MirrorStatus]) -> String {
         return "no mirrors\n    next: ottla mirror create NAME --source HOST:PORT".to_owned();
     }
     let row = |it: &MirrorStatus| {
-        let problems = it.topics.iter().filter(|topic| topic.problem.is_some()).count()
+        let problems = it.topics.iter().filter(|topic| topic.problem.is_some() || topic.gaps > 0).count()
             + usize::from(it.problem.is_some());
         let (name, source, state) = (it.name.clone(), it.source.clone(), it.state.clone());
         vec![
@@ -148,21 +148,25 @@ pub(super) fn fence_plan(fence: &Fence) -> String {
     out + "the topics are released once the mirror has all records and offsets\n"
 }
 
-pub(super) fn failback(plan: &FailbackPlan) -> String {
+/// Returns the title and a table of saved records, if there are any.
+fn saved(plan: &FailbackPlan, title: &str, ranges: fn(&FailbackTopic) -> &[Tail]) -> Option<String> {
     let mut rows = Vec::new();
     for topic in &plan.topics {
-        for tail in &topic.tails {
+        for tail in ranges(topic) {
             let numbers = [tail.partition.into(), tail.from, tail.to - 1, tail.to - tail.from];
             rows.push([topic.name.clone()].into_iter().chain(numbers.iter().map(i64::to_string)).collect());
         }
     }
-    let mut out = String::new();
-    if rows.is_empty() {
-        out += "this cluster has no unmirrored tail\n";
-    } else {
-        out += "the unmirrored tail, which is saved and then removed from this cluster:\n";
-        table(&mut out, &["TOPIC", "PARTITION", "FIRST", "LAST", "RECORDS"], rows);
-    }
+    rows.first()?;
+    let mut out = format!("{title} saved and then removed from this cluster:\n");
+    table(&mut out, &["TOPIC", "PARTITION", "FIRST", "LAST", "RECORDS"], rows);
+    Some(out)
+}
+
+pub(super) fn failback(plan: &FailbackPlan) -> String {
+    let mut out = saved(plan, "the unmirrored tail, which is", |topic| &topic.tails)
+        .unwrap_or_else(|| "this cluster has no unmirrored tail\n".to_owned());
+    out.extend(saved(plan, "older records that the new primary may lack, which are", |topic| &topic.heads));
     for topic in &plan.topics {
         for (partition, from) in topic.tails.iter().filter_map(|it| Some((it.partition, it.aborted_from?))) {
             let _ = writeln!(

@@ -127,7 +127,13 @@ impl Context {
         dir: Option<&Path>,
     ) -> Result<(), String> {
         let (name, address) = (&switch.name, reverse.source.clone());
-        let primary = source::connect(&address, &reverse.properties).await?;
+        let primary = source::connect(&address, &reverse.properties).await.map_err(|why| {
+            format!(
+                "{why}\nif it is lost and a failback has begun, ottla mirror failover {name} -b {} --latest makes the topics \
+                 writable",
+                self.bootstrap
+            )
+        })?;
         let failback = self.admin.failback(name, &primary, reverse).await?;
         let Some(dir) = dir.filter(|_| switch.yes) else {
             let plan = failback.plan().await?;
@@ -138,7 +144,7 @@ impl Context {
         let mut text = show::failback(&done);
         if let Some(file) = done.saved.first() {
             text += &format!(
-                "to read a saved tail: ottla kafka-dump-log --print-data-log --files {}\n",
+                "to read a saved file: ottla kafka-dump-log --print-data-log --files {}\n",
                 file.display()
             );
         }
