@@ -37,13 +37,15 @@ impl Driver {
     /// Opens the replica on the calling thread, so that directory errors are returned here, and then starts
     /// the quorum's thread. `listener` gets its first calls before this returns. `transport` is built from
     /// the handle through which it delivers responses.
+    ///
+    /// An observer fails before it changes its log, if that belongs to an earlier quorum with the same cluster id.
     pub fn start<L: Listener, T: Transport>(
         config: DriverConfig,
         listener: L,
         transport: impl FnOnce(Handle) -> T,
     ) -> Result<(Driver, Handle), QuorumError> {
         let clock = Clock::start();
-        let (engine, handle) = Engine::open(config.replica, listener, transport, clock.now())?;
+        let (engine, handle) = Engine::open_as(config.replica, listener, transport, clock.now(), true)?;
         let run = move || run(engine, &clock);
         let thread = Builder::new().name(config.thread_name).spawn(run).map_err(QuorumError::Thread)?;
         Ok((Driver { thread }, handle))

@@ -50,6 +50,16 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         transport: impl FnOnce(Handle) -> T,
         now: Time,
     ) -> Result<(Engine<L, T>, Handle), QuorumError> {
+        Engine::open_as(config, listener, transport, now, false)
+    }
+
+    pub(crate) fn open_as(
+        config: ReplicaConfig,
+        listener: L,
+        transport: impl FnOnce(Handle) -> T,
+        now: Time,
+        checks_origin: bool,
+    ) -> Result<(Engine<L, T>, Handle), QuorumError> {
         let (commands, inbox) = unbounded();
         let directory = config.log_dir.path().join(crate::METADATA_DIRECTORY);
         let status = Arc::new(RwLock::new(Status {
@@ -79,7 +89,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             disk,
         };
         let transport = transport(handle.clone());
-        let mut replica = Replica::open(config, listener, transport, now)?;
+        let mut replica = Replica::open_as(config, listener, transport, now, checks_origin)?;
         replica.partials = partials;
         *status.write() = replica.status();
         let clean_at = now.monotonic + CLEAN_EVERY_MS;

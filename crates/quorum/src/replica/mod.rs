@@ -5,6 +5,7 @@
 
 mod deliver;
 mod error;
+mod origin;
 mod reply;
 
 use std::collections::hash_map::Entry;
@@ -31,6 +32,7 @@ use crate::snapshots::{
 use crate::state_file;
 
 pub use error::QuorumError;
+use origin::OriginCheck;
 
 /// The delay before an obsolete snapshot file is deleted, for readers that have it open (a constant in
 /// Kafka).
@@ -106,11 +108,23 @@ pub struct Replica<L, T> {
     logged_notices: HashMap<String, i64>,
     /// The peers that responded with INCONSISTENT_CLUSTER_ID.
     strangers: BTreeSet<i32>,
+    origin: OriginCheck,
 }
 
 impl<L: Listener, T: Transport> Replica<L, T> {
     /// Opens the directory, recovers the log, and starts the machine. Runs its first effects.
     pub fn open(config: ReplicaConfig, listener: L, transport: T, now: Time) -> Result<Self, QuorumError> {
+        Self::open_as(config, listener, transport, now, false)
+    }
+
+    /// With `checks_origin`, an observer fails if its log belongs to another quorum.
+    pub(crate) fn open_as(
+        config: ReplicaConfig,
+        listener: L,
+        transport: T,
+        now: Time,
+        checks_origin: bool,
+    ) -> Result<Self, QuorumError> {
         let ReplicaConfig { log_dir, clean, raft, limits, retention, seed } = config;
         let directory = log_dir.path().join(METADATA_DIRECTORY);
         let disk = log_dir.disk().clone();
@@ -127,6 +141,8 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
         let restored = crate::metadata_log::restore(&log, &snapshots, state_file::read(&*disk, &directory)?)?;
         let node = Node::new(raft, restored, now.monotonic, seed)?;
+        let origin =
+            if checks_origin && !node.is_voter() { OriginCheck::of(&log) } else { OriginCheck::default() };
         let mut replica = Self {
             node,
             log,
@@ -151,6 +167,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             stopped: None,
             logged_notices: HashMap::new(),
             strangers: BTreeSet::new(),
+            origin,
         };
         replica.process_effects(now)?;
         Ok(replica)
@@ -264,7 +281,10 @@ impl<L: Listener, T: Transport> Replica<L, T> {
     pub fn response(&mut self, now: Time, correlation: u64, mut response: Option<Response>) {
         if let Some(Response::Fetch(fetch)) = &mut response {
             match batches::describe_run(&fetch.records) {
-                Ok(metas) => fetch.batches = metas,
+                Ok(metas) => {
+                    fetch.batches = metas;
+                    self.origin.on_response(correlation, fetch, (&self.log, self.node.log()));
+                }
                 Err(error) => {
                     tracing::warn!(%error, "fetched metadata batches are corrupt; fetching them again");
                     response = None;
@@ -402,6 +422,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
     /// The first half of [`Self::process_effects`]: carries out the effects. The caller can then publish its state
     /// before [`Self::complete_proposals`] notifies the proposers.
     pub fn work(&mut self, now: Time) -> Result<(), QuorumError> {
+        self.origin.result(&self.directory)?;
         while let Some(effect) = self.node.poll_effect() {
             self.carry_out(now, effect)?;
         }
@@ -455,7 +476,12 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             }
             Effect::InstallSnapshot { id, size } => self.install(now, id, size)?,
             Effect::AbandonSnapshot { .. } => self.abandon_download(),
-            Effect::Send { to, correlation, request } => self.transport.send(to, correlation, request),
+            Effect::Send { to, correlation, mut request } => {
+                if let Request::Fetch(fetch) = &mut request {
+                    self.origin.on_request(correlation, fetch);
+                }
+                self.transport.send(to, correlation, request);
+            }
             Effect::Reply { request, response, read } => self.reply(now, request, response, read),
             Effect::HighWatermark(to) => {
                 self.log.set_high_watermark(to);

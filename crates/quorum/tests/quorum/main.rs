@@ -7,5 +7,6 @@ mod crash;
 mod durability;
 mod formatting;
 mod node;
+mod origin;
 mod single;
 mod three;
