@@ -48,6 +48,9 @@ pub struct CaptureOptions {
     pub bytes_per_second: Option<u64>,
     /// The `next_producer_id` of the last point of an earlier run.
     pub next_producer_id: i64,
+    /// Whether a point must have all that `_schemas` had when the ends of the other topics were read, and so the schemas of
+    /// its records. A point then needs a few round trips without a write to that topic.
+    pub awaits_schemas: bool,
 }
 
 impl CaptureOptions {
@@ -58,6 +61,7 @@ impl CaptureOptions {
             point_interval: Duration::from_secs(1),
             bytes_per_second: None,
             next_producer_id: 0,
+            awaits_schemas: false,
         }
     }
 }
@@ -151,7 +155,7 @@ impl Capture {
         let mut tasks = TaskSet::default();
         tasks.spawn(watcher::run(shared.clone(), options.topics));
         tasks.spawn(fetcher::run_all(shared.clone()));
-        tasks.spawn(surveyor::run(shared.clone(), options.point_interval));
+        tasks.spawn(surveyor::run(shared.clone(), options.point_interval, options.awaits_schemas));
         Capture { shared, tasks }
     }
 

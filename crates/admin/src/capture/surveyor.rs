@@ -24,6 +24,7 @@ use crate::links::{Attempt, Brokers};
 const MIN_RETRY_MS: u64 = 20;
 const JITTER_MS: i64 = 80;
 const RETRY_PER_PARTITION: Duration = Duration::from_micros(50);
+const SCHEMAS_TOPIC: &str = "_schemas";
 
 struct Surveyor {
     shared: Arc<Shared>,
@@ -31,11 +32,13 @@ struct Surveyor {
     /// The groups that had offsets in the last survey with hidden coordinators.
     groups: Vec<String>,
     has_warned: bool,
+    awaits_schemas: bool,
 }
 
-pub(super) async fn run(shared: Arc<Shared>, interval: Duration) {
+pub(super) async fn run(shared: Arc<Shared>, interval: Duration, awaits_schemas: bool) {
     let brokers = Brokers::new(&shared.cluster);
-    let mut surveyor = Surveyor { shared: shared.clone(), brokers, groups: Vec::new(), has_warned: false };
+    let mut surveyor =
+        Surveyor { shared: shared.clone(), brokers, groups: Vec::new(), has_warned: false, awaits_schemas };
     let mut random = Random::new(Uuid::new_v4().as_u128() as u64);
     loop {
         let (plan, nodes) = shared.take(|state| Some((state.plan()?, state.nodes.clone()))).await;
@@ -74,6 +77,9 @@ impl Surveyor {
             Some(_) => Some(self.read_hidden(plan, &mut ends).await?),
         };
         let time_ms = now_ms();
+        if self.awaits_schemas {
+            self.check_schemas(plan, &ends).await?;
+        }
         let lacks_offsets = plan.partitions.iter().all(|it| *it.id.topic != *OFFSETS_TOPIC);
         if plan.hidden.is_none() && lacks_offsets && groups::exist(&mut self.brokers).await? {
             self.shared.update(|state| state.update_hiding(|hiding| hiding.has_groups = true));
@@ -93,6 +99,19 @@ impl Surveyor {
             );
         }
         Ok(())
+    }
+
+    /// Brokers respond at different times, so the ends may have a record, but not the schema that was registered just before it.
+    async fn check_schemas(&mut self, plan: &Plan, ends: &[Ends]) -> Attempt<()> {
+        let step = Step::new(&plan.partitions, ReadCommitted, |it| (it == SCHEMAS_TOPIC).then_some(LATEST))?;
+        let (responses, mut has_grown) = (step.send(&mut self.brokers).await?, false);
+        step.read(&mut self.brokers, &responses, &mut |index, offset| {
+            has_grown |= offset > ends[index].first
+        })?;
+        match has_grown {
+            true => Err(Failure::Retriable(format!("waiting for a pause in the writes to {SCHEMAS_TOPIC}"))),
+            false => Ok(()),
+        }
     }
 
     async fn read_logs(&mut self, plan: &Plan, ends: &mut [Ends]) -> Attempt<()> {
