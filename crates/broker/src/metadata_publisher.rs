@@ -91,8 +91,10 @@ impl BrokerMetadataPublisher {
             self.configure_groups(changed);
         }
         // The broker defaults come first, because a log that is opened inherits them.
-        if delta.changes().configs.iter().any(|resource| resource.kind == BROKER) {
+        if has_broker_changes(&delta) {
             self.reconfigure_broker(&image);
+        } else if delta.changes().configs.iter().any(|resource| resource.kind == BROKER) {
+            self.config.apply(&image);
         }
         // A starting node replays old images. They would delete or set aside logs that a later one assigns to it again.
         if self.logs.replicas.has_begun() {
@@ -292,8 +294,7 @@ impl BrokerMetadataPublisher {
         if changed.is_empty() && !has_new_defaults {
             return;
         }
-        let (replicas, is_broker) =
-            (&self.logs.replicas, changed.iter().any(|resource| resource.kind == BROKER));
+        let (replicas, is_broker) = (&self.logs.replicas, has_broker_changes(delta));
         let partitions = if is_broker || has_new_defaults {
             replicas.partitions().all()
         } else {
@@ -327,3 +328,14 @@ impl BrokerMetadataPublisher {
 
 #[cfg(test)]
 pub(crate) mod tests;
+
+/// Returns whether broker configs have changed, apart from the schema registry's checkpoint, which configures nothing.
+fn has_broker_changes(delta: &Delta) -> bool {
+    const CHECKPOINT: &str = "ottla.schema.registry.checkpoint";
+    delta.changes().configs.iter().filter(|resource| resource.kind == BROKER).any(|resource| {
+        let [mut old, mut new] = [delta.before(), delta.after()]
+            .map(|image| image.configs.of(resource).map(|values| (**values).clone()).unwrap_or_default());
+        // A key that is written again without a change reloads the key stores.
+        old.remove(CHECKPOINT) == new.remove(CHECKPOINT) || old != new
+    })
+}

@@ -6,8 +6,10 @@
 //! * `tail` fetches the records, and halts the copy if the log has lost any that it has applied.
 //! * `barrier` holds a request until the copy has every write that was acknowledged before it arrived.
 //! * `writer` appends a decision only if the log still ends where the copy ended, and otherwise has it decided again.
+//! * `checkpoint` is kept outside the topic, and halts a copy that is loaded after the topic has lost records.
 
 mod barrier;
+mod checkpoint;
 mod messages;
 mod tail;
 #[cfg(test)]
@@ -17,6 +19,7 @@ mod writer;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use barrier::Barriers;
+pub use checkpoint::{CHECKPOINT_KEY, Checkpoint};
 pub use messages::{
     Call, CallId, Effect, Event, Failure, Position, Proposal, Reply, RequestId, Route, Topic,
 };
@@ -51,6 +54,8 @@ struct Context {
     /// Whether the node's metadata has been loaded.
     has_metadata: bool,
     topic: Option<Topic>,
+    /// The offset of the cluster's checkpoint, or 0.
+    checkpoint_offset: i64,
     now_ms: i64,
     next_poll_ms: i64,
     last_call: CallId,
@@ -82,16 +87,38 @@ impl Context {
         self.effects.push(Effect::Fail(request, Failure { code, message }));
     }
 
+    fn is_imported(&self) -> bool {
+        self.topic.as_ref().is_some_and(|topic| topic.is_imported)
+    }
+
     fn halt(&mut self, cause: &str) {
         if self.halt.is_none() {
             let message = format!(
-                "the schema registry of this node has stopped, so that no ID is given to a second schema: {cause}; restore \
-                 the records of {}, or accept their loss, and then restart this node",
-                self.name
+                "the schema registry of this node has stopped, so that no ID is given to a second schema: {cause}; restart \
+                 this node once that is corrected. To replace the topic, or to accept that lost IDs are given out again, \
+                 first delete the cluster-wide setting {CHECKPOINT_KEY}"
             );
             self.effects.push(Effect::Halt(message.clone()));
             self.halt = Some(message);
         }
+    }
+
+    /// Halts unless the checkpoint is of the current topic. Only a barrier can tell whether the log still reaches its offset.
+    fn check_topic(&mut self, text: &str) {
+        let (name, id) = (&self.name, self.topic.as_ref().map(|topic| topic.id));
+        let cause = match Checkpoint::parse(text) {
+            None => format!("{CHECKPOINT_KEY} is not in the form TOPIC/TOPIC_ID/OFFSET"),
+            Some(Checkpoint { topic, .. }) if topic != *name => {
+                format!(
+                    "the cluster's registry uses the topic {topic}, but ottla.schema.registry.topic is {name}"
+                )
+            }
+            Some(Checkpoint { topic_id, .. }) if Some(topic_id) != id => {
+                format!("the topic {name} was deleted")
+            }
+            Some(Checkpoint { offset, .. }) => return self.checkpoint_offset = offset,
+        };
+        self.halt(&cause);
     }
 }
 
@@ -103,6 +130,7 @@ impl Protocol {
             accepted_start: 0,
             has_metadata: false,
             topic: None,
+            checkpoint_offset: 0,
             now_ms: 0,
             next_poll_ms: i64::MAX,
             last_call: 0,
@@ -133,7 +161,10 @@ impl Protocol {
                     tail.forget_topic();
                 }
                 (context.has_metadata, context.topic) = (true, topic);
+                tail.is_provisional |= context.is_imported();
             }
+            Event::Checkpoint(Some(text)) => context.check_topic(&text),
+            Event::Checkpoint(None) => context.checkpoint_offset = 0,
             Event::Read { request, is_known_id } => barriers.push(context, request, is_known_id),
             Event::Refresh => barriers.refresh(),
             Event::Write { request, proposal } => writer.push(context, request, proposal),
@@ -156,13 +187,15 @@ impl Protocol {
     pub fn poll(&mut self, now_ms: i64, has_session: bool) -> Vec<Effect> {
         let Protocol { context, tail, barriers, writer } = self;
         (context.now_ms, context.next_poll_ms) = (now_ms, i64::MAX);
+        if context.halt.is_none() {
+            tail.poll(context);
+            barriers.poll(context, tail, has_session);
+        }
         if let Some(message) = context.halt.clone() {
             for request in barriers.abandon().chain(writer.abandon()) {
                 context.fail(request, Failure::STORE, message.clone());
             }
         } else {
-            tail.poll(context);
-            barriers.poll(context, tail, has_session);
             writer.poll(context, tail);
         }
         std::mem::take(&mut context.effects)
@@ -187,6 +220,15 @@ impl Protocol {
     /// Whether the copy has caught up once, and has not halted.
     pub fn is_loaded(&self) -> bool {
         self.context.halt.is_none() && self.tail.is_loaded
+    }
+
+    /// The end of the records that the copy has for good. Whenever it changes, store it if it
+    /// [replaces](Checkpoint::replaces) the cluster's.
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        let Protocol { context, tail, .. } = self;
+        let (topic_id, offset) = (context.topic.as_ref()?.id, tail.position.offset);
+        (context.halt.is_none() && tail.has_records && !tail.is_provisional && offset > 0)
+            .then(|| Checkpoint { topic: context.name.clone(), topic_id, offset })
     }
 
     /// The number of appends that another write has preceded.

@@ -4,6 +4,7 @@
 //! `schema-decide` parses and compares schemas. A caller's thread only looks up IDs, and never waits for a lock.
 
 mod brokers;
+mod checkpoint;
 mod copy;
 mod driver;
 mod metrics;

@@ -45,6 +45,8 @@ keys! {
         "Not in Kafka. The address of a schema registry with Confluent's API. The console uses it to show and produce Avro, Protobuf and JSON Schema records.";
     Password internal "ottla.ops.schema.registry.user.info" = null, Any, Low, ReadOnly, Served,
         "Not in Kafka. user:password for the schema registry, if it requires basic authentication.";
+    String internal "ottla.schema.registry.checkpoint" = null, Any, Low, ClusterWide, Served,
+        "Not in Kafka. Written by the schema registry: its topic, that topic's ID, and an offset that its log has reached. Delete it only to give up the schemas, whose IDs may then be given to others.";
     Boolean internal "ottla.schema.registry.cleartext.credentials.enable" = "false", Any, Low, ReadOnly, Served,
         "Not in Kafka. Whether the schema registry accepts passwords and tokens without TLS on an address other than loopback.";
     String internal "ottla.schema.registry.compatibility.level" = "BACKWARD",

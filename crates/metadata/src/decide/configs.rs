@@ -170,6 +170,7 @@ impl View<'_> {
         let nothing = ConfigMap::new();
         let current = self.image.configs.of(resource).map_or(&nothing, |map| map);
         let mut changes: Vec<Change> = Vec::new();
+        let is_importer = operations.contains_key(STATE_KEY);
         for (key, operation) in operations {
             let old = current.get(&key);
             let new = self.apply(resource, &key, old, operation)?;
@@ -178,6 +179,9 @@ impl View<'_> {
             if old != new.as_ref() || resource.kind == BROKER {
                 changes.push((key, new));
             }
+        }
+        if !is_importer {
+            super::mirrors::check_copy_policy(&resource.name, current, changes.iter().map(|(key, _)| key))?;
         }
         self.check_changes(resource, current, &changes, &[], must_exist, forwarded)?;
         Ok(changes.into_iter().map(|change| config_record(resource, change)).collect())
@@ -192,13 +196,19 @@ impl View<'_> {
         let nothing = ConfigMap::new();
         let current = self.image.configs.of(resource).map_or(&nothing, |map| map);
         // A client that does not know these keys, or cannot read the secret among them, must not remove them.
-        let is_kept = |key: &str| {
-            resource.kind == TOPIC && (key == STATE_KEY || key.starts_with(super::mirrors::KEY_PREFIX))
+        let is_kept = |key: &str| match resource.kind {
+            TOPIC => key == STATE_KEY || key.starts_with(super::mirrors::KEY_PREFIX),
+            _ => key == super::schemas::CHECKPOINT_KEY,
         };
         let omitted = current.keys().filter(|key| !new.contains_key(*key) && !is_kept(key));
         let gone: Vec<Change> = omitted.map(|key| (key.clone(), None)).collect();
         let changed = |(key, value): &Change| current.get(key) != value.as_ref() || resource.kind == BROKER;
         let changes: Vec<Change> = new.into_iter().filter(changed).collect();
+        super::mirrors::check_copy_policy(
+            &resource.name,
+            current,
+            changes.iter().chain(&gone).map(|(key, _)| key),
+        )?;
         self.check_changes(resource, current, &changes, &gone, true, forwarded)?;
         Ok(changes.into_iter().chain(gone).map(|change| config_record(resource, change)).collect())
     }
@@ -267,6 +277,9 @@ impl View<'_> {
             }
             if resource.kind == TOPIC {
                 super::tiering::check_setting(&resource.name, key, value.as_deref(), must_exist)?;
+                if must_exist {
+                    self.check_registry_setting(&resource.name, key, value.as_deref())?;
+                }
             }
             if broker_key(CORDONED_LOG_DIRS) {
                 self.check_cordoned(current.get(CORDONED_LOG_DIRS), value.as_deref(), forwarded)?;

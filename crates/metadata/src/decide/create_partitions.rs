@@ -66,6 +66,7 @@ impl View<'_> {
         let topic = self.image.topics.by_name(name);
         let topic = topic.ok_or(ApiError::code(ErrorCode::UnknownTopicOrPartition))?;
         self.check_unneeded_by_tiering(name, "add partitions to")?;
+        self.check_unneeded_by_registry(name, "add partitions to")?;
         let existing = topic.partitions.len();
         let additional = i64::from(requested.count) - existing as i64;
         if additional == 0 {

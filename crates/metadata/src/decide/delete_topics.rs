@@ -39,6 +39,7 @@ impl Deletions<'_> {
     fn delete(&mut self, view: &View<'_>, topic: &Topic) {
         let (name, topic_id) = (&*topic.name, topic.id);
         let allowed = view.check_unneeded_by_tiering(name, "delete");
+        let allowed = allowed.and_then(|()| view.check_unneeded_by_registry(name, "delete"));
         if let Err(error) = allowed.and_then(|()| charge_quota(self.quota, topic.partitions.len())) {
             return self.reject(Some(name), topic_id, error);
         }

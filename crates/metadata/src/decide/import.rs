@@ -132,6 +132,7 @@ impl View<'_> {
         if change.from != change.to {
             let value = change.to.as_ref().map(ToString::to_string);
             imports.records.push(config_record(&resource, (STATE_KEY.to_owned(), value)));
+            imports.records.extend(self.outdated_checkpoint(name, &change));
         }
         imports.records.extend(partitions);
         imports.next_producer_id = imports.next_producer_id.max(change.next_producer_id);

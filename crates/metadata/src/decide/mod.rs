@@ -28,6 +28,7 @@ mod producer_ids;
 mod quotas;
 mod reassign;
 mod register;
+mod schemas;
 mod scram;
 mod sessions;
 mod tiering;

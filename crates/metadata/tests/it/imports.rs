@@ -334,6 +334,15 @@ fn no_other_request_changes_the_state() {
 }
 
 #[test]
+fn only_the_mirror_changes_the_cleanup_policy_of_its_copy() {
+    let (mut cluster, copying) = (in_phase(Some(Copying)), state(Copying).to_string());
+    let compact = ("cleanup.policy", Some("compact"));
+    assert_eq!(alter(&mut cluster, "t", &[compact]).0, ErrorCode::InvalidConfig);
+    assert_eq!(alter(&mut cluster, "t", &[compact, (STATE_KEY, Some(&copying))]).0, OK);
+    assert_eq!(replace(&mut cluster, "t", &[(STATE_KEY, &copying)]), ErrorCode::InvalidConfig);
+}
+
+#[test]
 fn partitions_are_added_only_before_the_release() {
     for (phase, code) in
         [(Copying, OK), (Releasing, ErrorCode::InvalidPartitions), (Ready, ErrorCode::InvalidPartitions)]
@@ -452,4 +461,45 @@ fn every_registered_node_must_be_able_to_import() {
     let mut old = Cluster::at(14);
     old.start(&[1]);
     assert_cannot_start(&mut old, "metadata.version 3.7");
+}
+
+#[test]
+fn the_checkpoint_protects_the_schemas_until_it_is_deleted_or_a_failback_begins() {
+    const KEY: &str = "ottla.schema.registry.checkpoint";
+    const REFUSED: ErrorCode = ErrorCode::PolicyViolation;
+    let set = |cluster: &mut Cluster, value: Option<&str>| {
+        let (code, _) = crate::single_node::alter(cluster, 4, "", &[(KEY, value.is_none().into(), value)]);
+        assert_eq!(code, 0);
+    };
+    let delete = |cluster: &mut Cluster, name: &str| {
+        let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
+        let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true);
+        outcome(cluster.run(decision).responses[0].error_code, None).0
+    };
+    let mut cluster = Cluster::with_brokers(&[1]);
+    for name in ["s", "s2", "t", "u"] {
+        create(&mut cluster, name, 1, &[("cleanup.policy", "compact")]);
+    }
+    set(&mut cluster, Some("s/ID/3"));
+    let everything = alter_configs_request::AlterConfigsResource { resource_type: 4, ..Default::default() };
+    let request = AlterConfigsRequest { resources: vec![everything], validate_only: false };
+    let decision = cluster.controller.view().alter_configs(&request, false);
+    cluster.run(decision);
+    for policy in [Some("delete"), Some("compact,delete"), None] {
+        assert_eq!(alter(&mut cluster, "s", &[("cleanup.policy", policy)]).0, REFUSED, "{policy:?}");
+    }
+    assert_eq!(replace(&mut cluster, "s", &[("retention.ms", "1")]), REFUSED);
+    assert_eq!(replace(&mut cluster, "s", &[("retention.ms", "1"), ("cleanup.policy", "compact")]), OK);
+    assert_eq!(grow(&mut cluster, "s", 2), REFUSED);
+    assert_eq!([delete(&mut cluster, "s"), delete(&mut cluster, "s2")], [REFUSED, OK]);
+    set(&mut cluster, None);
+    assert_eq!(delete(&mut cluster, "s"), OK);
+
+    for (name, owner, expected) in [("t", "restore.x", REFUSED), ("u", "mirror.dr", OK)] {
+        set(&mut cluster, Some(&format!("{name}/ID/3")));
+        let mut change = change(&cluster, name, None, None, 0);
+        change.to = Some(ImportState::new(Truncating, owner, Uuid::from_u128(77)));
+        assert_eq!(apply(&mut cluster, name, &change).0, OK);
+        assert_eq!(delete(&mut cluster, name), expected, "{owner}");
+    }
 }

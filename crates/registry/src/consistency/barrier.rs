@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_base::mutant;
 
-use super::tail::Tail;
+use super::tail::{Tail, lost_records};
 use super::{Call, CallId, Context, DEADLINE_MS, Effect, Failure, LEASE_MS, Reply, RequestId, Route, Topic};
 
 /// The most requests that wait for a barrier.
@@ -46,6 +46,8 @@ struct Barrier {
     leader: Option<Route>,
     /// The offset that the copy must have had at the start, and then the leader's high watermark.
     offset: i64,
+    /// An offset that was committed before it began.
+    checkpoint_offset: i64,
     confirmed: Vec<i32>,
     /// The brokers whose call failed, and when to repeat it.
     failed: BTreeMap<i32, i64>,
@@ -142,6 +144,9 @@ impl Barriers {
         self.current.take_if(|barrier| barrier.leader != leader || exists != leader.is_some());
         if let Some(barrier) = self.current.take() {
             if barrier.has_passed(context, tail, has_session) {
+                if barrier.offset < barrier.checkpoint_offset {
+                    return context.halt(&lost_records(&context.name, barrier.checkpoint_offset));
+                }
                 while let Some(read) = self.reads.pop_front_if(|read| read.barrier <= self.number) {
                     context.effects.push(Effect::Serve(read.request));
                 }
@@ -162,10 +167,13 @@ impl Barriers {
             let offset =
                 if leader.is_some_and(|it| tail.has_caught_up(it)) { tail.position.offset } else { 0 };
             let (confirmed, failed) = Default::default();
-            self.current = Some(Barrier { began_ms: now_ms, leader, offset, confirmed, failed });
+            let checkpoint_offset = if context.is_imported() { 0 } else { context.checkpoint_offset };
+            self.current =
+                Some(Barrier { began_ms: now_ms, leader, offset, checkpoint_offset, confirmed, failed });
         }
         self.send_calls(context);
-        if tail.is_loaded && context.is_due(since_ms + STALE_AFTER_MS) {
+        // An ID that a failover has removed is given to another schema.
+        if tail.is_loaded && !tail.is_provisional && context.is_due(since_ms + STALE_AFTER_MS) {
             (self.is_stale, self.lease_end_ms) = (true, now_ms + STALL_MS);
             self.reads.retain(|read| {
                 context.effects.extend(read.is_known_id.then_some(Effect::ServeStale(read.request)));

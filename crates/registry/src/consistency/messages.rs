@@ -39,6 +39,8 @@ pub struct Topic {
     pub partitions: usize,
     /// Whether `cleanup.policy` is `compact` alone.
     pub is_compact_only: bool,
+    /// Whether a restore or a mirror holds it read-only, and so may truncate it.
+    pub is_imported: bool,
     /// `delete.retention.ms`. A copy that was behind for longer may have missed tombstones, and is loaded again.
     pub delete_retention_ms: i64,
     /// `min.insync.replicas`.
@@ -124,6 +126,8 @@ impl Failure {
 pub enum Event {
     /// The node's metadata was loaded or has changed. It may lag behind the controller's.
     Metadata(Option<Topic>),
+    /// The value of [`CHECKPOINT_KEY`](super::CHECKPOINT_KEY) in the metadata of the preceding event.
+    Checkpoint(Option<String>),
     /// A request of any kind has arrived. It ends with [`Effect::Serve`], [`Effect::ServeStale`] or [`Effect::Fail`].
     Read {
         /// The request.

@@ -35,7 +35,9 @@ pub(super) struct Tail {
     /// Why the last fetch failed.
     pub(super) cause: Option<String>,
     /// Whether the copy has applied a batch since it was last emptied.
-    has_records: bool,
+    pub(super) has_records: bool,
+    /// Whether a failover or a failback may remove records that the copy has.
+    pub(super) is_provisional: bool,
     step: Step,
     /// The route and the time before which it is not tried again.
     backoff: Option<(Route, i64)>,
@@ -43,6 +45,12 @@ pub(super) struct Tail {
     verified: Option<(Route, i64)>,
     /// No tombstone that the copy lacks was eligible for removal before this time plus `delete.retention.ms`.
     current_ms: i64,
+}
+
+pub(super) fn lost_records(name: &str, offset: i64) -> String {
+    format!(
+        "{name} has lost committed records before offset {offset}, for example in an unclean leader election"
+    )
 }
 
 impl Tail {
@@ -82,6 +90,7 @@ impl Tail {
             (Step::Fetching { route, .. }, _) if Some(route) != context.leader() => return None,
             (Step::Fetching { route, sent_ms, .. }, Reply::Fetched { records, high_watermark }) => {
                 (self.verified, self.cause) = (Some((route, high_watermark)), None);
+                self.is_provisional &= context.is_imported();
                 if !self.has_records || high_watermark <= offset {
                     self.current_ms = sent_ms;
                 }
@@ -143,9 +152,12 @@ impl Tail {
                 Failure::new(Failure::STORE, message)
             }
             (_, Reply::Diverged | Reply::OutOfRange { .. }) if self.has_records => {
-                context.halt(&format!(
-                    "{name} has lost committed records before offset {offset}, for example in an unclean leader election"
-                ));
+                if self.is_provisional {
+                    info!("loading {name} again: a failover or a failback has truncated it");
+                    self.reset(context, 0);
+                } else {
+                    context.halt(&lost_records(&name, offset));
+                }
                 return None;
             }
             (Step::Applying { .. }, Reply::Refused(failure)) => {

@@ -22,6 +22,7 @@ fn topic() -> Topic {
         id: Uuid::from_u128(1),
         partitions: 1,
         is_compact_only: true,
+        is_imported: false,
         delete_retention_ms: 60_000,
         min_insync_replicas: 2,
         leader: 1,
@@ -382,4 +383,66 @@ fn an_unreadable_batch_fails_requests_with_its_cause_until_it_is_gone() {
     node.read(2, false);
     node.pass(12);
     assert_eq!(node.take(), [Effect::Serve(2)]);
+}
+
+#[test]
+fn a_node_that_starts_after_a_loss_is_halted_by_the_checkpoint() {
+    let checkpoint = Node::loaded(topic()).protocol.checkpoint().unwrap();
+    let text = checkpoint.to_string();
+    assert_eq!(text, "_schemas/AAAAAAAAAAAAAAAAAAAAAQ/10");
+    let start = |topic: Option<Topic>, text: &str| {
+        let mut node = Node::new(None);
+        node.protocol.handle(0, Event::Metadata(topic));
+        node.handle(Event::Checkpoint(Some(text.to_owned())));
+        node.read(1, false);
+        node
+    };
+    start(None, &text).assert_fails(Failure::STORE, "was deleted");
+    start(Some(Topic { id: Uuid::from_u128(2), ..topic() }), &text)
+        .assert_fails(Failure::STORE, "was deleted");
+    start(Some(topic()), &format!("other{text}"))
+        .assert_fails(Failure::STORE, "uses the topic other_schemas");
+    start(Some(topic()), "_schemas").assert_fails(Failure::STORE, "is not in the form");
+    for (end, is_imported, is_served) in [(9, false, false), (10, false, true), (9, true, true)] {
+        let mut node = start(Some(Topic { is_imported, ..topic() }), &text);
+        node.fetch(end, None);
+        node.pass(end);
+        if is_served {
+            node.pass(end);
+            assert_eq!(node.take(), [Effect::Serve(1)]);
+        } else {
+            node.assert_fails(Failure::STORE, "lost committed records before offset 10");
+            assert_eq!((node.protocol.checkpoint(), node.protocol.lease_end_ms()), (None, i64::MIN));
+        }
+    }
+    let stored = [None, Some(text.replace("/10", "/9")), Some(text.replace("/10", "/11"))];
+    assert_eq!(stored.map(|it| checkpoint.replaces(it.as_deref())), [true, true, false]);
+    assert!(!checkpoint.replaces(Some(&text.replace("Q/10", "g/9"))) && !checkpoint.replaces(Some("?")));
+}
+
+#[test]
+fn an_imported_copy_is_not_written_or_served_stale_and_is_loaded_again_after_a_truncation() {
+    let mut node = Node::loaded(topic());
+    node.write(at(10), false);
+    node.group_is_empty();
+    node.reply(is_produce, Reply::Done);
+    node.handle(Event::Metadata(Some(Topic { is_imported: true, ..topic() })));
+    node.fetch(11, None);
+    node.write(at(11), false);
+    node.assert_fails(Failure::NO_WRITER, "read-only");
+    node.read(2, true);
+    node.wait(2_000);
+    assert_eq!((node.take(), node.protocol.checkpoint()), (vec![], None));
+
+    node.handle(Event::Metadata(Some(topic())));
+    node.reply(is_fetch, Reply::Diverged);
+    let empty = Reply::Applied { position: Position::START, first_batch: None };
+    node.reply(|call| *call == Call::Reset(Position::START), empty);
+    node.fetch(8, None);
+    assert_eq!(node.protocol.checkpoint().map(|it| it.offset), Some(8));
+    node.write(at(8), false);
+    node.group_is_empty();
+    assert!(node.has_call(is_produce));
+    node.reply(is_fetch, Reply::Diverged);
+    node.assert_fails(Failure::STORE, "has lost committed records");
 }

@@ -155,6 +155,9 @@ impl Writer {
     }
 
     pub(super) fn poll(&mut self, context: &mut Context, tail: &Tail) {
+        if tail.is_provisional {
+            self.min_offset = 0;
+        }
         while let Some(write) = self.writes.front_mut() {
             let is_expired = context.is_due(write.deadline_ms);
             if let Some((call, step)) = write.call {
@@ -232,6 +235,13 @@ impl Write {
 /// Returns why the topic must not be written.
 fn misconfiguration(context: &Context) -> Option<Failure> {
     let (topic, name) = (context.topic.as_ref()?, &context.name);
+    if topic.is_imported {
+        let message = format!(
+            "{name} is read-only while a restore or a mirror holds it; write to the mirror's source, or retry after the \
+             restore, failover or promotion"
+        );
+        return Some(Failure::new(Failure::NO_WRITER, message));
+    }
     let message = if topic.partitions != 1 {
         format!(
             "{name} has {} partitions, but the schema registry needs exactly one; copy its records to a compacted topic with \

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use ottla_registry::Response;
 use ottla_registry::consistency::{
-    Call, CallId, Effect, Event, Failure, Proposal, Protocol, Reply, RequestId,
+    Call, CallId, Checkpoint, Effect, Event, Failure, Proposal, Protocol, Reply, RequestId,
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 use uuid::Uuid;
 
 use super::brokers::Brokers;
 use super::copy::{LocalCopy, Prepared};
-use super::{Admitted, SchemaStore, repair, stopping, topic};
+use super::{Admitted, SchemaStore, checkpoint, repair, stopping, topic};
 use crate::alarms::Alarm;
 use crate::lifecycle::supervise::Supervised;
 
@@ -53,6 +53,7 @@ struct Driver {
     store: Arc<SchemaStore>,
     brokers: Arc<Brokers>,
     protocol: Protocol,
+    checkpoint: watch::Sender<Option<Checkpoint>>,
     commands: mpsc::UnboundedSender<Command>,
     last_request: RequestId,
     reads: HashMap<RequestId, oneshot::Sender<Result<Freshness, Failure>>>,
@@ -69,6 +70,7 @@ pub(super) fn spawn(
         protocol: Protocol::new(&store.settings.topic, Uuid::new_v4().as_u64_pair().1)
             .accepting_start(store.settings.start_offset),
         store,
+        checkpoint: watch::Sender::new(None),
         commands: commands.clone(),
         last_request: 0,
         reads: HashMap::new(),
@@ -82,6 +84,7 @@ pub(super) fn spawn(
             Ok(runtime) => {
                 runtime.spawn(lifecycle.pause().hold());
                 runtime.spawn(repair::run(driver.store.clone()));
+                runtime.spawn(checkpoint::run(driver.store.clone(), driver.checkpoint.subscribe()));
                 runtime.block_on(driver.run(received));
                 // A DNS lookup may hang.
                 runtime.shutdown_background();
@@ -114,8 +117,10 @@ impl Driver {
 
     fn update_metadata(&mut self) {
         if self.store.controller.get().is_some() {
-            let topic = topic::describe(&self.store.replicas, &self.store.settings.topic);
-            self.protocol.handle(self.store.now_ms(), Event::Metadata(topic));
+            let (image, now_ms) = (self.store.replicas.image(), self.store.now_ms());
+            let topic = topic::describe(&self.store.replicas, &image, &self.store.settings.topic);
+            self.protocol.handle(now_ms, Event::Metadata(topic));
+            self.protocol.handle(now_ms, Event::Checkpoint(checkpoint::stored(&image).map(str::to_owned)));
         }
     }
 
@@ -160,6 +165,11 @@ impl Driver {
             store.is_refreshing.store(false, Ordering::Relaxed);
         }
         store.metrics.update(&self.protocol);
+        let checkpoint = self.protocol.checkpoint();
+        // A halted copy has none, but its last one may not be stored yet.
+        if self.protocol.is_loaded() && *self.checkpoint.borrow() != checkpoint {
+            self.checkpoint.send_replace(checkpoint);
+        }
         effects.into_iter().for_each(|effect| self.carry_out(effect));
     }
 

@@ -10,15 +10,18 @@ use ottla_log::MetaProperties;
 use ottla_log::fs::{Disk, RealDisk};
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::decide::Bootstrap;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
-    DeleteTopicsRequest, FindCoordinatorRequest, JoinGroupRequest, ProduceRequest,
+    DeleteTopicsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest, JoinGroupRequest,
+    ProduceRequest,
 };
 use ottla_protocol::wire::Records;
 use ottla_records::{BatchBuilder, NewRecord};
 use ottla_registry::Operation;
-use ottla_registry::consistency::Reply;
+use ottla_registry::consistency::{CHECKPOINT_KEY, Reply};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -190,14 +193,24 @@ fn a_panic_fails_only_its_request() {
 }
 
 #[test]
-fn a_deleted_topic_halts_the_registry() {
+fn the_topic_can_be_deleted_only_without_its_checkpoint_and_that_halts_the_registry() {
     let cluster = start(1);
     cluster.register(0, "s", &schema("A"));
     assert_eq!(cluster.get(0, "/schemas/ids/1").0, 200);
     let (store, generation) = (cluster.store(0), cluster.store(0).generation());
     let topic_names = vec!["_schemas".to_owned()];
     let request = DeleteTopicsRequest { topic_names, timeout_ms: 60_000, ..Default::default() };
-    cluster.runtime.block_on(cluster.connect().call_at(5, &request)).unwrap();
+    let delete =
+        || cluster.runtime.block_on(cluster.connect().call_at(5, &request)).unwrap().responses[0].error_code;
+    until("a checkpoint", || {
+        checkpoint::stored(&store.replicas.image()).is_some_and(|it| it.ends_with("/1"))
+    });
+    assert_eq!(delete(), ErrorCode::PolicyViolation.code());
+    let configs = vec![AlterableConfig { name: CHECKPOINT_KEY.to_owned(), config_operation: 1, value: None }];
+    let resources = vec![AlterConfigsResource { resource_type: 4, resource_name: String::new(), configs }];
+    let unprotect = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    cluster.runtime.block_on(cluster.connect().call_at(1, &unprotect)).unwrap();
+    assert_eq!(delete(), 0);
     until("an alarm", || !store.replicas.brokers().alarms.subjects(Alarm::LostSchemas).is_empty());
     assert!(store.generation() > generation);
     assert_eq!(cluster.send(0, "GET", "/schemas/ids/1", &Value::Null).0, 500);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_registry::consistency::{Failure, Reply, Topic};
@@ -11,7 +12,7 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::brokers::{Brokers, error_name, only, refused};
-use super::{SchemaStore, stopping};
+use super::{SchemaStore, checkpoint, stopping};
 use crate::partition::ReplicaManager;
 
 /// A lower `delete.retention.ms` counts as this, so that a load has time to finish.
@@ -22,13 +23,13 @@ const WITNESS_TIMEOUT: Duration = Duration::from_millis(500);
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the topic as the node's metadata shows it.
-pub(super) fn describe(replicas: &ReplicaManager, name: &str) -> Option<Topic> {
-    let image = replicas.image();
+pub(super) fn describe(replicas: &ReplicaManager, image: &Image, name: &str) -> Option<Topic> {
     let found = image.topics.by_name(name)?;
-    let (partition, config) = (found.partition(0)?, replicas.topic_config(&image, name));
+    let (partition, config) = (found.partition(0)?, replicas.topic_config(image, name));
     let mut topic = Topic::default();
     (topic.id, topic.partitions) = (found.id, found.partitions.len());
     topic.is_compact_only = config.cleanup.compact && !config.cleanup.delete;
+    topic.is_imported = checkpoint::is_imported(image, name);
     topic.delete_retention_ms = config.delete_retention_ms.max(MIN_DELETE_RETENTION_MS);
     topic.min_insync_replicas = config.min_insync_replicas.max(1) as usize;
     (topic.leader, topic.leader_epoch) = (partition.leader, partition.leader_epoch);
