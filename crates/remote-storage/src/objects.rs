@@ -5,6 +5,7 @@ use std::fmt;
 use std::fs::{File, TryLockError};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
@@ -79,6 +80,12 @@ impl Objects {
     pub async fn put_if_absent(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let key = &self.key(name);
         self.0.call("write", key, bytes.len(), |store| store.put_if_absent(key, bytes.clone())).await
+    }
+
+    /// Returns whether the store has rejected the condition of a [`put_if_absent`](Self::put_if_absent), which then reads before
+    /// it writes. Other stores ignore the condition.
+    pub fn rejects_conditions(&self) -> bool {
+        self.0.cloud.as_ref().is_some_and(|cloud| cloud.rejects_conditions.load(Relaxed))
     }
 
     /// Deletes an object, if it exists.

@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use object_store::list::PaginatedListOptions;
 use object_store::multipart::PartId;
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, ObjectStoreExt, PutMode};
+use object_store::{Attribute, Attributes, GetOptions, ObjectStoreExt, PutMode, PutOptions};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
@@ -35,6 +35,8 @@ const UPLOAD_PREFIXES: [(Integrity, &str); 2] =
     [(Integrity::Crc, "crc64nvme:"), (Integrity::Sha256, "sha256:")];
 /// Ends the key of a multipart upload that is never completed. It gets the storage class of segments.
 pub(crate) const TEST_UPLOAD: &str = "-multipart";
+/// The size from which an object is worth a test of the CRC.
+const CRC_TEST_BYTES: usize = 1 << 20;
 /// The id of no multipart upload.
 pub(crate) const UNKNOWN_UPLOAD: &str = "ottla-probe";
 
@@ -49,6 +51,8 @@ pub(crate) enum Multipart {
 
 pub(crate) struct CloudStore {
     pub multipart: Mutex<Multipart>,
+    /// Whether the server has rejected a conditional write as such.
+    pub rejects_conditions: AtomicBool,
     config: Arc<Cloud>,
     runtime: Handle,
     /// They are built on first use, because that reads the credentials and the trust store.
@@ -72,6 +76,7 @@ impl CloudStore {
             if matches!(config.service, Service::S3(_)) { Integrity::Sha256 } else { Integrity::Md5 };
         CloudStore {
             multipart: Mutex::new(Multipart::Untested),
+            rejects_conditions: false.into(),
             config,
             runtime,
             clients: OnceCell::new(),
@@ -203,6 +208,33 @@ impl CloudStore {
         Ok(())
     }
 
+    /// Like [`Self::test_crc`], but with an object that is wanted, for credentials that cannot delete a probe. Returns whether it
+    /// has created the object.
+    async fn test_crc_with(&self, key: &str, bytes: &Bytes, options: &PutOptions) -> Result<bool, Error> {
+        let path = &path(key)?;
+        for integrity in [Integrity::WrongCrc, Integrity::Crc] {
+            let result =
+                self.client(integrity).await?.put_opts(path, bytes.clone().into(), options.clone()).await;
+            match (integrity, result) {
+                (Integrity::WrongCrc, Err(error)) if status(&error) == Some(400) => {}
+                (Integrity::Crc, Ok(_)) => {
+                    *self.integrity.lock() = Integrity::Crc;
+                    return Ok(true);
+                }
+                // The server ignores the CRC, so nothing has checked this upload.
+                (_, Ok(_)) if self.get(key, 0..bytes.len() as u64).await? == bytes => return Ok(true),
+                (_, Ok(_)) => {
+                    return Err(Error::new(
+                        ErrorKind::Corrupt,
+                        "the store returns other bytes than were written",
+                    ));
+                }
+                (_, Err(_)) => break,
+            }
+        }
+        Ok(false)
+    }
+
     /// Sends a part of [`UNKNOWN_UPLOAD`]. Returns true if the response shows that the server supports multipart uploads and
     /// permits them, and false if it leaves that open.
     pub(crate) async fn accepts_parts(&self, key: &str) -> Result<bool, Error> {
@@ -250,18 +282,31 @@ impl Store for CloudStore {
 
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
         let path = &path(key)?;
-        match self.write(|client| client.put_opts(path, bytes.clone().into(), PutMode::Create.into())).await?
+        let options = PutOptions { mode: PutMode::Create, ..self.attributes(key).into() };
+        if bytes.len() >= CRC_TEST_BYTES
+            && self.must_test_crc.swap(false, Relaxed)
+            && self.test_crc_with(key, &bytes, &options).await?
         {
-            Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => Ok(()),
-            // The server has no conditional writes.
-            Err(error) if matches!(status(&error), Some(400 | 404 | 501)) => {
-                match if_found(self.get(key, 0..1).await)? {
-                    Some(_) => Ok(()),
-                    None => self.put(key, bytes).await,
-                }
-            }
-            Err(error) => Err(self.error(&error, Access::Write)),
+            return Ok(());
         }
+        let result =
+            self.write(|client| client.put_opts(path, bytes.clone().into(), options.clone())).await?;
+        let Err(error) = result else { return Ok(()) };
+        let failure = self.error(&error, Access::Write);
+        let exists = async || if_found(self.get(key, 0..1).await).map(|found| found.is_some());
+        if matches!(error, object_store::Error::AlreadyExists { .. }) {
+            // The library reports every HTTP 409 this way, also a conflict after which nothing is stored.
+            return if exists().await? { Ok(()) } else { Err(failure) };
+        }
+        let has_other_cause = failure.is_retryable() || failure.kind() == ErrorKind::Denied;
+        if has_other_cause || !matches!(status(&error), Some(400 | 404 | 501)) {
+            return Err(failure);
+        }
+        if !exists().await? {
+            self.put(key, bytes).await?;
+        }
+        self.rejects_conditions.store(true, Relaxed);
+        Ok(())
     }
 
     async fn delete(&self, key: &str) -> Result<(), Error> {

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 
 use futures_util::future::join_all;
-use ottla_remote_storage::ErrorKind;
+use ottla_remote_storage::{ErrorKind, Objects};
+use tokio::runtime::Handle;
 
 use crate::server::*;
 use crate::support::*;
@@ -119,4 +120,39 @@ async fn a_rejection_is_not_retried() {
         assert!(storage.upload(&sample.segment, sample.data).await.unwrap_err().to_string().contains(code));
         assert_eq!(server.count(&[]), 1);
     }
+}
+
+#[tokio::test]
+async fn a_conditional_write_succeeds_only_once_the_object_exists() {
+    let failures = [
+        (0, refusal(409, "ConditionalRequestConflict")),
+        (0, refusal(400, "RequestTimeout")),
+        (1, refusal(409, "Conflict")),
+    ];
+    join_all(failures.map(async |(cloud, response)| {
+        let mut rule = fail_at_first(response);
+        let server = bucket(move |request| rule(request).filter(|_| request.has(&["PUT "]))).await;
+        let objects =
+            Objects::new(Fixture::new().config(&all_clouds(&server.url)[cloud]).unwrap(), Handle::current());
+        objects.put_if_absent("name", "bytes".into()).await.unwrap();
+        assert_eq!(objects.get_small("name", 100).await.unwrap(), "bytes");
+        let condition = ["if-none-match", "x-goog-if-generation-match"][cloud];
+        assert_eq!([server.count(&["PUT "]), server.count(&["PUT ", condition])], [FAILURES + 1; 2]);
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn a_conditional_write_has_the_storage_class_and_reports_a_rejected_condition() {
+    let server =
+        bucket(|request| request.has(&["if-none-match"]).then(|| refusal(501, "NotImplemented"))).await;
+    let config = Fixture::new().config(&format!("{} storage.s3.storage.class=STANDARD_IA", s3(&server.url)));
+    let objects = Objects::new(config.unwrap(), Handle::current());
+    assert!(!objects.rejects_conditions());
+    for bytes in ["first", "second"] {
+        objects.put_if_absent("0.log", bytes.into()).await.unwrap();
+    }
+    assert!(objects.rejects_conditions());
+    assert_eq!(objects.get_small("0.log", 100).await.unwrap(), "first");
+    assert_eq!(server.count(&["PUT ", "STANDARD_IA"]), server.count(&["PUT "]));
 }
