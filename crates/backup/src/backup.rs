@@ -8,12 +8,13 @@ use bytes::Bytes;
 use ottla_remote_storage::Objects;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use uuid::Uuid;
 
 use crate::error::if_found;
 use crate::format::data::{Directory, Piece};
 use crate::format::frame::{Codec, MAX_OBJECT_BYTES, digest};
 use crate::format::manifest::{DataRef, Descriptor, Floor, Manifest};
-use crate::format::names::{DESCRIPTOR, FLOORS, MANIFESTS, Name, RECEIPTS};
+use crate::format::names::{DESCRIPTOR, FLOORS, MANIFESTS, MAX_NUMBER, Name, RECEIPTS};
 use crate::format::state::State;
 use crate::task::Task;
 use crate::walk::{Entries, READS_AHEAD};
@@ -34,6 +35,7 @@ pub struct Backup {
     pub(crate) floor: Option<(u64, Arc<Floor<IgnoredAny>>)>,
     /// The number after that of the newest manifest that was written.
     pub(crate) end: u64,
+    pub(crate) allows_unconditional_writes: bool,
 }
 
 /// A time to which a backup can be restored.
@@ -107,11 +109,19 @@ pub(crate) async fn each_object(
     }
 }
 
-/// Returns the name of an object that is not left over from the creation of a backup.
-pub(crate) async fn any_object(objects: &Objects) -> Result<Option<String>> {
-    let names = objects.list("", None).await?.objects.into_iter().map(|(name, _)| name);
+/// Returns the name of an object in the folder that is not left over from the creation of a backup.
+pub(crate) async fn any_object(objects: &Objects, folder: &str) -> Result<Option<String>> {
     let is_harmless = |name: &str| name.is_empty() || Name::of_staging_file(name) == Some(Name::Descriptor);
-    Ok(names.filter(|name| !is_harmless(name)).min())
+    let mut token = None;
+    loop {
+        // A page may be empty although others follow.
+        let page = objects.list(folder, token.as_deref()).await?;
+        let found = page.objects.into_iter().map(|(name, _)| name).filter(|name| !is_harmless(name)).min();
+        token = page.next_token;
+        if found.is_some() || token.is_none() {
+            return Ok(found);
+        }
+    }
 }
 
 impl Backup {
@@ -119,7 +129,7 @@ impl Backup {
     pub async fn open(objects: &Objects, key: Option<Key>) -> Result<Backup> {
         let location = objects.location();
         let Some(bytes) = if_found(objects.get_small(DESCRIPTOR, 1 << 16).await.map_err(Error::from))? else {
-            return Err(match any_object(objects).await? {
+            return Err(match any_object(objects, "").await? {
                 Some(name) if Name::parse(&name).is_some() => Error::missing(DESCRIPTOR),
                 _ => Error::refused(format_args!("there is no backup in {location}; check the URL")),
             });
@@ -140,9 +150,38 @@ impl Backup {
             return Err(Error::refused(format_args!("the backup in {location} {problem}")));
         }
         let codec = Arc::new(Codec { backup_id: descriptor.id.clone(), key });
-        Backup { objects: objects.clone(), codec, descriptor: Arc::new(descriptor), floor: None, end: 0 }
+        let (objects, descriptor) = (objects.clone(), Arc::new(descriptor));
+        Backup { objects, codec, descriptor, floor: None, end: 0, allows_unconditional_writes: false }
             .reopen()
             .await
+    }
+
+    /// Lets [`Backup::prune`] use a store without conditional writes. Two prunes at the same time can then destroy the backup.
+    pub fn allow_unconditional_writes(&mut self, is_allowed: bool) {
+        self.allows_unconditional_writes = is_allowed;
+    }
+
+    /// Fails if one process could overwrite the objects of another. It tries to replace the descriptor with an equivalent one.
+    pub(crate) async fn check_conditional_writes(&self) -> Result<()> {
+        if self.allows_unconditional_writes {
+            return Ok(());
+        }
+        let (before, mut other) = (self.get(DESCRIPTOR).await?, serde_json::json!(*self.descriptor));
+        other["probe"] = Uuid::new_v4().to_string().into();
+        let written =
+            self.objects.put_if_absent(DESCRIPTOR, Codec::default().encode(DESCRIPTOR, &other)?).await;
+        // Credentials that cannot overwrite may be denied because the object exists.
+        if let Some(error) = written.err().map(Error::from).filter(|error| error.kind() != ErrorKind::Refused)
+        {
+            return Err(error);
+        } else if self.objects.rejects_conditions() || self.get(DESCRIPTOR).await? != before {
+            return Err(Error::refused(format_args!(
+                "the store of {} has no conditional writes, so two backups or two prunes at the same time could destroy \
+                 the backup; use another store, or make sure that only one of each runs and add --allow-unconditional-writes",
+                self.objects.location()
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the backup as it is now.
@@ -153,10 +192,17 @@ impl Backup {
         };
         let lowest = floor.as_ref().map(|(_, floor)| floor.manifest);
         let receipt = newest(&self.objects, RECEIPTS).await?;
-        let end = self.newest_manifest().await?.max(receipt).max(lowest).map_or(0, |it| it.saturating_add(1));
-        // A run writes its first manifest before any data.
+        let mut end =
+            self.newest_manifest().await?.max(receipt).max(lowest).map_or(0, |it| it.saturating_add(1));
+        // A listing may lag. A run writes its first manifest before any data, so its data shows that the manifest was written.
+        while end < MAX_NUMBER
+            && (if_found(self.get(&Name::Manifest(end).text()).await)?.is_some()
+                || any_object(&self.objects, &format!("data/{end}/")).await?.is_some())
+        {
+            end += 1;
+        }
         if end == 0
-            && !self.objects.list("data/", None).await?.objects.is_empty()
+            && any_object(&self.objects, "data/").await?.is_some()
             && self.newest_manifest().await?.is_none()
         {
             return Err(Error::missing(&Name::Manifest(0).text()));

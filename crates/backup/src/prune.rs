@@ -160,6 +160,13 @@ impl FloorWriter<'_> {
 }
 
 impl Backup {
+    /// Returns the start of a period that ends at the last restore point, or now if that is earlier. Neither a stopped backup nor
+    /// one wrong clock thus lets a prune delete more.
+    pub async fn period_start(&self, length_ms: i64, now_ms: i64) -> Result<i64> {
+        let state = self.state_before(self.end).await.map_err(|error| error.if_damage(NOTHING_DELETED))?;
+        Ok(state.point.time_ms().map_or(now_ms, |last| last.min(now_ms)).saturating_sub(length_ms))
+    }
+
     /// Removes the restore points before the time, apart from the last one. It is safe to kill, and beside a running backup.
     pub async fn prune(&self, before_ms: i64, is_dry_run: bool) -> Result<Pruned> {
         let planned = self.move_floor(before_ms, is_dry_run).await;
@@ -189,6 +196,9 @@ impl Backup {
         self.state_before(self.end).await?;
         let garbage = Boundary::of(self).await?.garbage(self).await?;
         let Some(first) = first.filter(|_| pruned.points > 0) else { return Ok((pruned, garbage)) };
+        if !is_dry_run {
+            self.check_conditional_writes().await?;
+        }
         let mut boundary = self.write_floor(first, is_dry_run, &mut pruned).await?;
         if !is_dry_run {
             let backup = self.reopen().await?;

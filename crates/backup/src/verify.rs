@@ -12,7 +12,7 @@ use crate::coverage::lacks;
 use crate::error::if_found;
 use crate::format::data::Directory;
 use crate::format::manifest::{DataRef, Entry, Floor, Manifest, Receipt};
-use crate::format::names::Name;
+use crate::format::names::{DataId, Name, Origin};
 use crate::format::state::Changes;
 use crate::task::Task;
 use crate::walk::{Ahead, DataSet, READS_AHEAD, own_entries};
@@ -33,6 +33,8 @@ pub struct Verified {
     pub problems: Vec<String>,
     /// The number of restore points.
     pub points: u64,
+    /// The time of the last one, in milliseconds since the Unix epoch.
+    pub last_point_ms: Option<i64>,
     /// The number of objects.
     pub objects: u64,
     /// Their size.
@@ -179,7 +181,7 @@ impl Check<'_> {
         if floor.manifest_hash != manifest_hash {
             self.mismatch(floor.manifest, "the floor")?;
         }
-        self.result.points += 1;
+        (self.result.points, self.result.last_point_ms) = (1, Some(floor.point_ms));
         self.point(&floor.state)
     }
 
@@ -191,6 +193,7 @@ impl Check<'_> {
         let mut entries = self.checked(own_entries(manifest.entries, &numbers))?.unwrap_or_default();
         let Some(entry) = entries.pop() else { return Ok(()) };
         self.result.points += u64::from(entry.point_ms.is_some());
+        self.result.last_point_ms = entry.point_ms.or(self.result.last_point_ms);
         self.result.gap_count += entry.gaps.len() as u64;
         self.result.gaps.extend(entry.gaps.iter().take(MAX_GAPS - self.result.gaps.len()).cloned());
         if !is_checkpoint {
@@ -248,6 +251,12 @@ impl Check<'_> {
                 if self.result.problems.is_empty() && !self.is_needed(name) {
                     self.result.orphans += 1;
                     self.checked(if_found(read_orphan(self.backup, name).await))?;
+                    // A run writes its first manifest before any data.
+                    if let Name::Data(DataId { origin: Origin::Run(first), .. }) = name
+                        && first >= self.backup.end
+                    {
+                        self.checked(self.backup.get(&Name::Manifest(first).text()).await)?;
+                    }
                 }
             }
             token = page.next_token;

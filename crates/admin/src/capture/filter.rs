@@ -38,13 +38,16 @@ impl TopicFilter {
         TopicFilter { always: Some(name.to_owned()), ..self }
     }
 
-    /// Returns whether the topic is selected. A pattern that exceeds its cost limit for the name counts as a match.
+    /// Returns whether the topic is selected. A pattern that exceeds its cost limit for the name does not leave it out.
     pub fn matches(&self, name: &str) -> bool {
-        let any = |patterns: &[Pattern]| patterns.iter().any(|(_, it)| it.matches(name).unwrap_or(true));
+        let any = |patterns: &[Pattern], if_costly| {
+            patterns.iter().any(|(_, it)| it.matches(name).unwrap_or(if_costly))
+        };
         !NEVER.contains(&name)
             && !name.starts_with(MIRROR_PREFIX)
             && (self.always.as_deref() == Some(name)
-                || self.include.as_deref().map_or(!name.starts_with("__"), any) && !any(&self.exclude))
+                || self.include.as_deref().map_or(!name.starts_with("__"), |it| any(it, true))
+                    && !any(&self.exclude, false))
     }
 
     /// Returns the patterns of `include` that match none of the names, as a mistyped one does.
@@ -93,6 +96,12 @@ mod tests {
         assert_eq!(selected(Some("a{1,2}, b"), None), ["a", "aa", "b"]);
         assert_eq!(selected(Some(".*"), Some("a+,b")), ["_schemas", "__own"]);
         assert!(TopicFilter::new(Some("a"), Some("_.*")).unwrap().with_topic("_schemas").matches("_schemas"));
+    }
+
+    #[test]
+    fn a_pattern_that_is_too_costly_leaves_no_topic_out() {
+        let costly = Some(r"(a|aa)+\1(?=b)c?");
+        assert!(TopicFilter::new(costly, costly).unwrap().matches(&"a".repeat(30_000)));
     }
 
     #[test]

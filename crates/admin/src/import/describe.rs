@@ -20,13 +20,11 @@ const TOPICS_PER_REQUEST: usize = 500;
 /// The topics that exist, or that may exist and cannot be described.
 pub(super) type Described = BTreeMap<String, Attempt<DestinationTopic>>;
 
-/// Describes all topics, or fails.
-pub(super) async fn all(brokers: &mut Brokers) -> Attempt<BTreeMap<String, DestinationTopic>> {
-    let mut topics = BTreeMap::new();
-    for (name, topic) in some(brokers, None).await? {
-        topics.insert(name, topic?);
-    }
-    Ok(topics)
+/// Describes all topics. Fails if another attempt may describe more of them.
+pub(super) async fn all(brokers: &mut Brokers) -> Attempt<Described> {
+    let topics = some(brokers, None).await?;
+    let mut failures = topics.values().filter_map(|topic| topic.as_ref().err());
+    failures.find(|failure| matches!(failure, Failure::Retriable(_))).cloned().map_or(Ok(topics), Err)
 }
 
 /// Describes the named topics, or all. One broker responds to all requests, so its settings are not older than its topics.

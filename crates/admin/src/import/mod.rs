@@ -35,6 +35,7 @@ use crate::links::{self, Attempt, Brokers, join_all};
 use crate::{Admin, ConfigResourceType, Error, Result};
 use driver::Driver;
 use offsets::Committer;
+pub(crate) use plan::is_local;
 
 /// The supported feature of the nodes that can import.
 const FEATURE: &str = "ottla.import";
@@ -170,10 +171,20 @@ impl Destination {
     /// Describes all topics. Fails if an import state is invalid or cannot be read. A broker responds, so the latest changes may
     /// be missing.
     pub async fn topics(&self) -> Result<BTreeMap<String, DestinationTopic>> {
+        self.each_topic().await?.into_iter().map(|(name, topic)| Ok((name, topic?))).collect()
+    }
+
+    /// Like [`Destination::topics`], with an error for each topic whose import state is invalid or may not be read.
+    pub async fn each_topic(&self) -> Result<BTreeMap<String, Result<DestinationTopic>>> {
         let (mut brokers, retries) = (Brokers::new(&self.cluster), Retries::new(RETRY_FOR));
         loop {
             match describe::all(&mut brokers).await {
-                Ok(topics) => return Ok(topics),
+                Ok(topics) => {
+                    return Ok(topics
+                        .into_iter()
+                        .map(|(name, it)| (name, it.map_err(links::error)))
+                        .collect());
+                }
                 Err(failure) => retries.after(failure).await?,
             }
         }

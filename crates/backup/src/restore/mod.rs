@@ -150,8 +150,8 @@ impl Restore {
         if self.targets.is_empty() {
             return Ok(Restored::default());
         }
-        let mut bytes = 0;
-        if self.phase() > Some(Phase::Copying) {
+        let (mut bytes, is_copied) = (0, self.phase() > Some(Phase::Copying));
+        if is_copied {
             for (name, topic) in
                 self.targets.iter().filter_map(|(name, it)| Some((name, it.existing.as_ref()?)))
             {
@@ -165,13 +165,13 @@ impl Restore {
             self.set_quotas(&admin).await?;
         }
         // The records have aged since an interrupted release.
-        let extents = self.targets.iter().map(|(name, target)| (name.clone(), target.extent)).collect();
-        retention::raise(&admin, &extents).await?;
+        let defaults = if is_copied { None } else { Some(retention::defaults(&self.cluster).await) };
+        retention::raise(&admin, &self.targets, defaults.as_ref()).await?;
         self.release(bytes, observe).await?;
-        let topics = self.destination.topics().await;
+        let topics = self.destination.each_topic().await;
         let topics = topics.map_err(Error::cluster("read the settings of the restored topics"))?;
         let reversals = self.targets.iter().filter_map(|(name, target)| {
-            Some(retention::reversals(name, &target.plan.configs, &topics.get(name)?.configs))
+            Some(retention::reversals(name, &target.plan.configs, &topics.get(name)?.as_ref().ok()?.configs))
         });
         Ok(Restored { retention_reversals: reversals.flatten().collect() })
     }

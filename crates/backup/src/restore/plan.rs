@@ -135,10 +135,10 @@ impl Restore {
     /// Plans a restore, or the rest of an interrupted one that had the same `at_ms`, `topics` and `renames`. It changes nothing.
     pub async fn prepare(backup: &Backup, cluster: &Cluster, options: &RestoreOptions) -> Result<Restore> {
         let destination = Destination::connect(cluster).await.map_err(Error::cluster("begin the restore"))?;
-        let existing = destination.topics().await.map_err(Error::cluster("describe the topics"))?;
+        let existing = destination.each_topic().await.map_err(Error::cluster("describe the topics"))?;
         let prefix = owner_prefix(backup, options);
         let mut owners =
-            existing.values().filter_map(|topic| topic.state.as_ref()?.owner.strip_prefix(&prefix));
+            existing.values().flatten().filter_map(|topic| topic.state.as_ref()?.owner.strip_prefix(&prefix));
         let resumed = owners.find_map(|number| number.parse::<u64>().ok());
         let manifest = match resumed {
             Some(number) if backup.manifests().contains(&number) => number,
@@ -182,7 +182,7 @@ impl Restore {
 
     async fn choose_topics(
         &mut self,
-        mut existing: BTreeMap<String, DestinationTopic>,
+        mut existing: BTreeMap<String, ottla_admin::Result<DestinationTopic>>,
         options: &RestoreOptions,
         schemas_topic: &str,
     ) -> Result<()> {
@@ -190,8 +190,10 @@ impl Restore {
         if options.replication_factor.is_some_and(|factor| factor < 1 || factor as usize > brokers) {
             return Err(Error::refused(format_args!("the replication factor must be from 1 to {brokers}")));
         }
-        let owned =
-            existing.values().filter_map(|topic| topic.state.as_ref().filter(|it| it.owner == self.owner));
+        let owned = existing
+            .values()
+            .flatten()
+            .filter_map(|topic| topic.state.as_ref().filter(|it| it.owner == self.owner));
         let phase = owned.map(|state| state.phase).max();
         let names = select(&self.saved, options)?;
         let others = self.saved.topics.len() - names.len();
@@ -200,7 +202,8 @@ impl Restore {
         }
         let (mut refusals, mut released) = (Vec::new(), BTreeMap::new());
         for (name, source_name) in names {
-            let (target, point) = self.target(source_name, existing.remove(&name), options)?;
+            let topic = existing.remove(&name).transpose().map_err(Error::refused)?;
+            let (target, point) = self.target(source_name, topic, options)?;
             let problem = match &target.existing {
                 Some(DestinationTopic { state: Some(state), .. }) if state.owner == self.owner => None,
                 Some(DestinationTopic { state: Some(state), .. }) => Some(format!(

@@ -6,6 +6,7 @@ use ottla_admin::{Admin, ConfigChange, ConfigEntry, ConfigResourceType};
 use ottla_base::clock::now_ms;
 use ottla_client::Cluster;
 
+use super::Target;
 use super::read::Extent;
 use crate::{Error, Result};
 
@@ -56,15 +57,30 @@ pub(super) async fn defaults(cluster: &Cluster) -> Configs {
     inherited.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }
 
-/// Raises the retention of the topics that need it.
-pub(super) async fn raise(admin: &Admin, extents: &BTreeMap<String, Extent>) -> Result<()> {
+/// Like [`raised`], for a topic that has one of these settings.
+fn raised_for_any(candidates: &[Configs], extent: Extent, now_ms: i64) -> BTreeMap<&'static str, i64> {
+    let mut all = BTreeMap::new();
+    for (key, value) in candidates.iter().flat_map(|configs| raised(configs, extent, now_ms)) {
+        all.entry(key).and_modify(|other| *other = value.max(*other)).or_insert(value);
+    }
+    all
+}
+
+/// Raises the retention of the topics that need it. `defaults` are given if this run has set the plans' settings, which the
+/// broker that describes the topics may not show yet.
+pub(super) async fn raise(
+    admin: &Admin,
+    targets: &BTreeMap<String, Target>,
+    defaults: Option<&Configs>,
+) -> Result<()> {
     let described =
-        admin.describe_topic_configs(extents.keys().cloned().collect(), Some(&[POLICY, MS, BYTES])).await;
+        admin.describe_topic_configs(targets.keys().cloned().collect(), Some(&[POLICY, MS, BYTES])).await;
     let mut changes = Vec::new();
     for (topic, entries) in described.map_err(Error::cluster("read the topics' retention"))? {
-        let effective =
-            values(entries.map_err(Error::cluster(format_args!("read the retention of {topic}")))?);
-        let raised = raised(&effective, extents.get(&topic).copied().unwrap_or_default(), now_ms());
+        let Some(target) = targets.get(&topic) else { continue };
+        let shown = values(entries.map_err(Error::cluster(format_args!("read the retention of {topic}")))?);
+        let planned = defaults.map(|it| it.clone().into_iter().chain(target.plan.configs.clone()).collect());
+        let raised = raised_for_any(&[shown, planned.unwrap_or_default()], target.extent, now_ms());
         if !raised.is_empty() {
             let configs = raised.into_iter().map(|(key, value)| (key, Some(value.to_string())));
             changes.push(ConfigChange::new(ConfigResourceType::Topic, &topic, configs));
@@ -108,6 +124,16 @@ mod tests {
         assert_eq!(raise(&[(MS, "1"), (POLICY, "compact")], 5, DAY), []);
         assert_eq!(raise(&[(BYTES, "1000")], 900, DAY), []);
         assert_eq!(raise(&[(BYTES, "1000"), (POLICY, "compact,delete")], 1_500, DAY), [(BYTES, 2_500)]);
+    }
+
+    #[test]
+    fn a_broker_that_shows_earlier_settings_does_not_prevent_the_raise() {
+        let raise = |shown, planned| {
+            let candidates = [configs(&[(MS, shown)]), configs(&[(MS, planned)])];
+            raised_for_any(&candidates, Extent { bytes: 5, oldest_ms: Some(0) }, 30 * DAY)
+        };
+        assert_eq!(raise("-1", "1000"), [(MS, 31 * DAY)].into());
+        assert_eq!(raise("604800000", "1000"), [(MS, 37 * DAY)].into());
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub struct RunOptions {
     pub compress: bool,
     /// The key, for an encrypted backup.
     pub key: Option<Key>,
+    /// Whether to use a store without conditional writes. Two runs at the same time can then destroy the backup.
+    pub allow_unconditional_writes: bool,
     /// How long a process that writes no manifest keeps the backup.
     pub(crate) lease: Duration,
     pub(crate) checkpoint_interval: u64,
@@ -70,6 +72,7 @@ impl Default for RunOptions {
             once: false,
             compress: true,
             key: None,
+            allow_unconditional_writes: false,
             lease: 2 * HEARTBEAT,
             checkpoint_interval: 256,
         }

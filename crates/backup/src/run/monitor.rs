@@ -40,6 +40,8 @@ pub struct Monitor {
 #[derive(Default)]
 struct Observed {
     point_ms: Option<i64>,
+    /// The time from which the point's age counts. It is earlier than `point_ms` after the clock was set back.
+    aged_from_ms: Option<i64>,
     /// Whether this process has stored a point.
     has_own_point: bool,
     has_state: bool,
@@ -69,7 +71,7 @@ impl Monitor {
         (status.name, status.reported_ms) = (self.name.clone(), now_ms());
         (status.point_ms, status.gaps) = (observed.point_ms, observed.gaps);
         let is_late =
-            status.reported_ms - observed.point_ms.unwrap_or_default().max(self.started_ms) > LATE_MS;
+            status.reported_ms - observed.aged_from_ms.unwrap_or_default().max(self.started_ms) > LATE_MS;
         let problem = observed.store_problem.as_ref().or(observed.obstacle.as_ref());
         status.problem = problem.filter(|_| is_late).cloned();
         status
@@ -78,7 +80,7 @@ impl Monitor {
     /// Returns the metrics in the text format of Prometheus.
     pub fn metrics(&self) -> String {
         let (observed, mut text) = (self.observed.lock(), String::new());
-        let age = (now_ms() - observed.point_ms.unwrap_or(self.started_ms)).max(0) as f64 / 1000.0;
+        let age = (now_ms() - observed.aged_from_ms.unwrap_or(self.started_ms)).max(0) as f64 / 1000.0;
         for (name, kind, help, value) in [
             ("point_age_seconds", "gauge", "The age of the last restore point.", age),
             (
@@ -149,6 +151,9 @@ impl Monitor {
         let is_new = std::mem::replace(&mut observed.has_state, true) && point_ms != observed.point_ms;
         let is_notable = is_new && (!observed.has_own_point || observed.logged_problem.take().is_some());
         observed.has_own_point |= is_new;
+        if point_ms != observed.point_ms {
+            observed.aged_from_ms = point_ms.map(|ms| ms.min(now_ms()));
+        }
         (observed.point_ms, observed.gaps, observed.store_problem) = (point_ms, state.counters.gaps, None);
         observed.bytes += batch_bytes;
         observed.topic = state.tails.keys().next().map(|(topic, _)| topic.clone());

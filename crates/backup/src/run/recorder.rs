@@ -13,11 +13,13 @@ use crate::format::manifest::DataRef;
 use crate::format::state::{
     Access, Lineage, PartitionKey, PointHead, SavedPartition, SavedPoint, SavedTopic, State, Tail,
 };
-use crate::{Error, ErrorKind, Gap, Result};
+use crate::{Error, ErrorKind, Gap, Result, format_time};
 
 /// The time between stored points, with and without new records. The capture offers one each second.
 const BUSY_POINT_MS: i64 = 1_500;
 const IDLE_POINT_MS: i64 = 2_500;
+/// A clock that is this far behind the last point is reported.
+const CLOCK_STEP_MS: i64 = 10_000;
 /// A partition that has branched this often is copied again.
 const MAX_ANCESTORS: usize = 16;
 
@@ -56,6 +58,7 @@ pub(crate) struct Recorder {
     /// The time of the last recorded point.
     point_ms: Option<i64>,
     has_new_records: bool,
+    is_clock_behind: bool,
     /// The latest point, which waits for the next one to tell how far the schemas go.
     held: Option<Point>,
     pub access: Access,
@@ -81,6 +84,7 @@ impl Recorder {
             next_copy: state.counters.next_copy,
             point_ms: state.point.time_ms(),
             has_new_records: true,
+            is_clock_behind: false,
             held: None,
             access: Access::default(),
             obstacle: None,
@@ -135,7 +139,17 @@ impl Recorder {
                 ));
                 effects.seeks.push((partition, None));
             }
-            CaptureEvent::Point(point) => self.offer(point),
+            CaptureEvent::Point(point) => {
+                let ahead = self.point_ms.filter(|last| last.saturating_sub(now_ms) > CLOCK_STEP_MS);
+                let was_behind = std::mem::replace(&mut self.is_clock_behind, ahead.is_some());
+                effects.warning = ahead.filter(|_| !was_behind).map(format_time).map(|time| {
+                    format!(
+                        "the clock is behind the last restore point, {time}; new points get the following milliseconds, so \
+                         an earlier --at does not find them; correct the clock, or use another URL if it was wrong before"
+                    )
+                });
+                self.offer(point);
+            }
             _ => return Err(Error::new(ErrorKind::Cluster, "the capture returned an unknown event")),
         }
         Ok(effects)
@@ -187,7 +201,7 @@ impl Recorder {
             let partition = PartitionId::new(key.0.as_str(), key.1);
             // A copy that is empty in a point has begun too, so offsets that are missing later are a gap.
             let has_begun = |tail: &&Tail| tail.end > 0 || tail.began_ms.is_none();
-            let resume = self.tails.get(&key).filter(has_begun).map(|tail| self.resume(tail));
+            let resume = self.tails.get(&key).filter(has_begun).map(|tail| self.resume(tail, now_ms));
             if resume.is_none() {
                 self.begin(key, now_ms);
             }
@@ -196,10 +210,11 @@ impl Recorder {
         added.into_iter().map(seek).collect()
     }
 
-    fn resume(&self, tail: &Tail) -> Resume {
+    fn resume(&self, tail: &Tail, now_ms: i64) -> Resume {
         Resume {
             position: Position { offset: tail.end, last_epoch: tail.epoch.map(|(epoch, _)| epoch) },
-            current_at_ms: tail.began_ms.or(self.point_ms).unwrap_or_default(),
+            // A time in the future does not show how long the copy has lagged.
+            current_at_ms: tail.began_ms.or(self.point_ms).filter(|ms| *ms <= now_ms).unwrap_or_default(),
         }
     }
 
@@ -242,7 +257,7 @@ impl Recorder {
         lineage.ancestors.push((std::mem::replace(&mut lineage.copy, self.new_copy()), source.offset));
         lineage.ancestors.iter_mut().for_each(|(_, end)| *end = source.offset.min(*end));
         (tail.end, self.held) = (source.offset, None);
-        let resume = self.resume(&tail);
+        let resume = self.resume(&tail, now_ms);
         self.tails.insert(key.clone(), tail);
         self.changed.insert(key);
         Some(resume)

@@ -95,7 +95,7 @@ async fn open_or_create(objects: &Objects, cluster_id: &str, options: &RunOption
     let location = objects.location();
     let exists = async || if_found(objects.get_small(DESCRIPTOR, 1).await.map_err(Error::from));
     if exists().await?.is_none() {
-        match any_object(objects).await? {
+        match any_object(objects, "").await? {
             // Another process has just created the backup, or its descriptor is lost.
             Some(name) if Name::parse(&name).is_some() => {}
             Some(name) => {
@@ -115,13 +115,15 @@ async fn open_or_create(objects: &Objects, cluster_id: &str, options: &RunOption
             }
         }
     }
-    let backup = Backup::open(objects, options.key.clone()).await?;
+    let mut backup = Backup::open(objects, options.key.clone()).await?;
     if backup.cluster_id() != cluster_id {
         return Err(Error::refused(format_args!(
             "{location} has the backup of cluster {}, and this is cluster {cluster_id}; use another URL",
             backup.cluster_id()
         )));
     }
+    backup.allow_unconditional_writes(options.allow_unconditional_writes);
+    backup.check_conditional_writes().await?;
     Ok(backup)
 }
 
@@ -256,7 +258,8 @@ impl Writer {
             at.elapsed() < self.lease && now_ms() - at_ms < self.lease.as_millis() as i64
         });
         // A successor may have written this number, and a prune may have deleted it since.
-        let newest = if has_lease { None } else { self.backup.newest_manifest().await? };
+        let is_guarded = has_lease && !self.backup.allows_unconditional_writes;
+        let newest = if is_guarded { None } else { self.backup.newest_manifest().await? };
         let is_ours = match newest {
             Some(newest) if newest > number => false,
             Some(newest)

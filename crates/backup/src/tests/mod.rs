@@ -14,8 +14,8 @@ use crate::format::names::{DESCRIPTOR, Name};
 use crate::run::writer::Writer;
 use crate::{Backup, Key, Monitor, RunOptions, format_time};
 use support::{
-    Contents, Moment, back_up, check, copy_of, history, objects, open_writer, options, reader, replay,
-    replay_with, restore,
+    Contents, Moment, back_up, check, copy_of, history, listing_only, objects, open_writer, options, reader,
+    replay, replay_with, restore, unconditional,
 };
 
 fn key() -> Option<Key> {
@@ -410,4 +410,81 @@ async fn a_run_fails_once_its_store_is_emptied() {
         }
     }
     panic!("the run goes on");
+}
+
+#[tokio::test]
+async fn a_store_that_ignores_conditions_is_used_only_on_request() {
+    let (moments, contents) = (accidents(), stored(key(), &accidents()).await);
+    let objects = unconditional(&contents);
+    let refusals =
+        [open_writer(&objects, &options(key())).await.err(), prune(&objects, key(), i64::MAX).await.err()];
+    assert!(refusals.into_iter().all(|it| it.unwrap().to_string().contains("no conditional writes")));
+    assert_eq!(check(&objects, key(), &moments).await, times(&moments));
+
+    let allowed = RunOptions { allow_unconditional_writes: true, ..options(key()) };
+    let mut first = open_writer(&objects, &RunOptions { lease: Duration::from_secs(600), ..allowed.clone() })
+        .await
+        .unwrap();
+    let _second = open_writer(&objects, &allowed).await.unwrap();
+    assert!(
+        first.commit(Default::default(), false).await.unwrap_err().to_string().contains("another process")
+    );
+    let mut backup = Backup::open(&objects, key()).await.unwrap();
+    backup.allow_unconditional_writes(true);
+    backup.prune(i64::MAX, false).await.unwrap();
+    assert_eq!(check(&objects, key(), &moments).await, [70_000]);
+}
+
+#[tokio::test]
+async fn a_listing_that_lags_hides_no_point() {
+    let moments = accidents();
+    let contents = stored(None, &moments[..2]).await;
+    let objects = listing_only(&contents, copy_of(&contents));
+    back_up(&reader(&contents), None, &moments[2..]).await.unwrap();
+    assert_eq!(check(&objects, None, &moments).await, times(&moments));
+}
+
+#[tokio::test]
+async fn the_data_of_a_run_reveals_the_loss_of_its_manifests_and_receipts() {
+    let moments = accidents();
+    let contents = stored(None, &moments[..2]).await;
+    let first = Backup::open(&reader(&contents), None).await.unwrap().end;
+    back_up(&reader(&contents), None, &moments[2..4]).await.unwrap();
+    let lose_from = async |lost| {
+        contents.lock().retain(|name, _| {
+            !matches!(Name::parse(name), Some(Name::Manifest(number) | Name::Receipt(number)) if number >= lost)
+        });
+        let backup = Backup::open(&reader(&contents), None).await.unwrap();
+        assert!(backup.verify().await.unwrap().problems[0].contains(&Name::Manifest(first).text()));
+        backup
+    };
+    let error = restore(&lose_from(first).await, None).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("--at {}", format_time(20_000))), "{error}");
+    // Its data objects would get the names of the lost run's.
+    assert!(back_up(&reader(&contents), None, &moments[4..]).await.is_err());
+    lose_from(first - 1).await;
+}
+
+#[tokio::test]
+async fn the_period_of_a_prune_ends_at_the_last_point() {
+    let backup = Backup::open(&reader(&stored(None, &accidents()).await), None).await.unwrap();
+    assert_eq!(backup.period_start(30_000, 9_000_000).await.unwrap(), 40_000);
+    assert_eq!(backup.period_start(30_000, 50_000).await.unwrap(), 20_000);
+}
+
+#[tokio::test]
+async fn a_clock_behind_the_last_point_is_reported_and_hides_no_lag() {
+    let mut moments = accidents();
+    moments[0].time_ms = ottla_base::clock::now_ms() + 3_600_000;
+    let (objects, (sender, lines)) = (reader(&Contents::default()), std::sync::mpsc::channel());
+    let monitor = Monitor::new("test", move |line| _ = sender.send(line.to_owned())).unwrap();
+    let writer = open_writer(&objects, &options(None)).await.unwrap();
+    replay_with(writer, &moments, &options(None), &monitor).await.unwrap();
+    assert_eq!(lines.try_iter().filter(|line| line.contains("the clock is behind")).count(), 1);
+    let backup = Backup::open(&objects, None).await.unwrap();
+    assert!(restore(&backup, None).await.unwrap().1 == moments[6].batches());
+
+    monitor.stored(&backup.state_before(backup.end).await.unwrap(), 0);
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    assert!(!monitor.metrics().contains("point_age_seconds{backup=\"test\"} 0\n"));
 }

@@ -27,17 +27,28 @@ use crate::{Backup, Key, Monitor, Result, RunOptions};
 
 pub(super) type Contents = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
-/// One process's view of a bucket. It cannot overwrite.
+/// One process's view of a bucket.
+#[derive(Default)]
 pub(super) struct Memory {
     contents: Contents,
+    /// What the listings show, if they lag.
+    listed: Option<Contents>,
+    ignores_conditions: bool,
     may_delete: bool,
     /// The number of calls before the process dies.
     calls_left: Mutex<usize>,
 }
 
 pub(super) fn objects(contents: &Contents, may_delete: bool, calls: usize) -> Objects {
-    let store = Arc::new(Memory { contents: contents.clone(), may_delete, calls_left: calls.into() });
-    Objects::new(StorageConfig::with_store(store, "s3://test", &BTreeMap::new()).unwrap(), Handle::current())
+    Memory { may_delete, calls_left: calls.into(), ..Memory::of(contents) }.objects()
+}
+
+pub(super) fn unconditional(contents: &Contents) -> Objects {
+    Memory { ignores_conditions: true, ..Memory::of(contents) }.objects()
+}
+
+pub(super) fn listing_only(contents: &Contents, listed: Contents) -> Objects {
+    Memory { listed: Some(listed), ..Memory::of(contents) }.objects()
 }
 
 pub(super) fn reader(contents: &Contents) -> Objects {
@@ -49,6 +60,20 @@ pub(super) fn copy_of(contents: &Contents) -> Contents {
 }
 
 impl Memory {
+    fn of(contents: &Contents) -> Memory {
+        Memory {
+            contents: contents.clone(),
+            may_delete: true,
+            calls_left: usize::MAX.into(),
+            ..Memory::default()
+        }
+    }
+
+    fn objects(self) -> Objects {
+        let config = StorageConfig::with_store(Arc::new(self), "s3://test", &BTreeMap::new());
+        Objects::new(config.unwrap(), Handle::current())
+    }
+
     fn call(&self) -> Result<(), StoreError> {
         let mut left = self.calls_left.lock();
         *left = left.checked_sub(1).ok_or_else(|| StoreError::new(ErrorKind::Denied, "killed"))?;
@@ -71,7 +96,10 @@ impl Store for Memory {
 
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.call()?;
-        self.contents.lock().entry(key.to_owned()).or_insert(bytes);
+        let mut contents = self.contents.lock();
+        if self.ignores_conditions || !contents.contains_key(key) {
+            contents.insert(key.to_owned(), bytes);
+        }
         Ok(())
     }
 
@@ -84,7 +112,8 @@ impl Store for Memory {
 
     async fn list(&self, prefix: &str, token: Option<&str>) -> Result<ListPage, StoreError> {
         self.call()?;
-        let (contents, mut page) = (self.contents.lock(), ListPage::default());
+        let (contents, mut page) =
+            (self.listed.as_ref().unwrap_or(&self.contents).lock(), ListPage::default());
         let listed = contents.iter().filter(|(key, _)| key.starts_with(prefix) && Some(key.as_str()) > token);
         page.objects = listed.take(20).map(|(key, bytes)| (key.clone(), bytes.len() as u64)).collect();
         page.next_token = page.objects.get(19).map(|(key, _)| key.clone());

@@ -81,8 +81,10 @@ pub(super) async fn run(arguments: &BackupArguments) -> Outcome {
         Command::Run(options) => copy(options, store, form).await,
         Command::List(location) => list(&store.open(&location.from).await?, form).await,
         Command::Verify(location) => verify(&store.open(&location.from).await?, form).await,
-        Command::Prune { from, keep, dry_run } => {
-            prune(&store.open(from).await?, *keep, *dry_run, form).await
+        Command::Prune { from, keep, dry_run, allow_unconditional_writes } => {
+            let mut backup = store.open(from).await?;
+            backup.allow_unconditional_writes(*allow_unconditional_writes);
+            prune(&backup, *keep, *dry_run, form).await
         }
     }
 }
@@ -108,6 +110,7 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
     (options.topics, options.exclude) = (arguments.topics.clone(), arguments.exclude.clone());
     (options.once, options.compress) = (arguments.once, arguments.compression == Compression::Zstd);
     (options.schemas_topic, options.key) = (arguments.schemas_topic.clone(), key);
+    options.allow_unconditional_writes = arguments.allow_unconditional_writes;
     let log = |line: &str| eprintln!("{} {}", format_time(now_ms()), plain(line));
     let monitor = Monitor::new(&arguments.name, log).map_err(|error| error.to_string())?;
     if let Some(address) = &arguments.metrics_address {
@@ -196,6 +199,9 @@ async fn verify(backup: &Backup, form: OutputFormat) -> Outcome {
             println!("{count} {what}");
         }
     }
+    if let Some(time_ms) = verified.last_point_ms {
+        println!("the last restore point is {}", format_time(time_ms));
+    }
     verified.problems.iter().for_each(|problem| println!("error: {}", plain(problem)));
     let (points, objects, size) = (verified.points, verified.objects, bytes(verified.bytes));
     match verified.problems.len() {
@@ -206,8 +212,8 @@ async fn verify(backup: &Backup, form: OutputFormat) -> Outcome {
 }
 
 async fn prune(backup: &Backup, keep_ms: i64, is_dry_run: bool, form: OutputFormat) -> Outcome {
-    let pruned = backup.prune(now_ms().saturating_sub(keep_ms), is_dry_run).await;
-    let pruned = pruned.map_err(|error| error.to_string())?;
+    let before_ms = backup.period_start(keep_ms, now_ms()).await.map_err(|error| error.to_string())?;
+    let pruned = backup.prune(before_ms, is_dry_run).await.map_err(|error| error.to_string())?;
     if form == OutputFormat::Json {
         println!("{}", json(&pruned));
         return Ok(ExitCode::SUCCESS);

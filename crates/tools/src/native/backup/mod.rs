@@ -47,12 +47,15 @@ enum Command {
         /// The backup's URL.
         #[arg(long, visible_alias = "to", value_name = "URL")]
         from: String,
-        /// Keep the points of this period, as in 90m, 12h or 30d. The last point is always kept.
+        /// Keep the last point and those of this period before it, as in 90m, 12h or 30d.
         #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
         keep: i64,
         /// Show what would be deleted, and change nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Use a store without conditional writes. Two prunes at the same time can then destroy the backup.
+        #[arg(long)]
+        allow_unconditional_writes: bool,
     },
 }
 
@@ -121,6 +124,9 @@ struct RunOptions {
     /// The schema registry's topic, which is always copied.
     #[arg(long, value_name = "NAME", default_value = "_schemas")]
     schemas_topic: String,
+    /// Use a store without conditional writes. Two runs at the same time can then destroy the backup.
+    #[arg(long)]
+    allow_unconditional_writes: bool,
 }
 
 /// Restore a backup with the same offsets and whole transactions. Only --yes changes anything. Run it again to resume.
