@@ -67,7 +67,9 @@ pub struct Lab {
     pub dir: PathBuf,
     /// The backup's URL, which replaces the word `URL` in command lines.
     pub url: String,
-    /// Whether every cluster has tiered storage.
+    /// The options that the command lines with that word get.
+    pub store_options: Vec<String>,
+    /// Whether every cluster has tiered storage: in MinIO, or else in a folder.
     pub is_tiered: bool,
     /// The environment of the commands.
     pub environment: Vec<(&'static str, String)>,
@@ -85,7 +87,17 @@ impl Lab {
         fs::create_dir(dir.join(PREFIX))?;
         let (url, name) = (format!("file://{}", dir.join(PREFIX).display()), name.to_owned());
         let (environment, secrets, count) = (Vec::new(), Vec::new(), Cell::new(0));
-        Ok(Lab { dir, url, is_tiered: false, environment, secrets, minio: None, name, count })
+        Ok(Lab {
+            dir,
+            url,
+            store_options: Vec::new(),
+            is_tiered: false,
+            environment,
+            secrets,
+            minio: None,
+            name,
+            count,
+        })
     }
 
     /// Like [`Lab::new`], with the backup in MinIO. The commands get credentials that cannot delete.
@@ -142,7 +154,9 @@ impl Lab {
     ) -> Result<Nodes> {
         let (name, mut settings) = (self.numbered(name), SETTINGS.to_vec());
         let mut tier = Vec::new();
-        if self.is_tiered && software == Software::Ottla {
+        if self.is_tiered && self.minio.is_none() {
+            tier.push(("ottla.tiered.url", format!("file://{}", self.new_dir("store")?.display())));
+        } else if self.is_tiered && software == Software::Ottla {
             tier = store::url_settings(&self.minio()?.proxy, &name);
         } else if self.is_tiered {
             tier = store::plugin_settings(&self.minio()?.proxy, &name);
@@ -184,6 +198,7 @@ impl Lab {
     fn ottla(&self, line: &str) -> Command {
         let mut command = Command::new(binary());
         command.args(line.split_whitespace().map(|word| if word == "URL" { &self.url } else { word }));
+        command.args(self.store_options.iter().filter(|_| line.contains("URL")));
         // The caller's own credentials and endpoints must not reach the command.
         command.env_clear().envs(NODE_ENVIRONMENT).envs(self.environment.clone()).current_dir(&self.dir);
         command

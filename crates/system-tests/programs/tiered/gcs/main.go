@@ -2,7 +2,7 @@
 //
 // The emulator serves the reads, listings and deletions of the XML API. Of its uploads it has only those to signed URLs, so
 // this program presents each upload as one, and collects the parts of multipart uploads itself. It also checks the access
-// token, which the emulator ignores.
+// token and the condition of a write, which the emulator ignores.
 package main
 
 import (
@@ -55,6 +55,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusUnauthorized, "AuthenticationRequired")
 	case query.Has("uploads") || query.Has("uploadId"):
 		s.multipart(w, r, body)
+	case r.Method == http.MethodPut && r.Header.Get("x-goog-if-generation-match") == "0":
+		s.create(w, r, body)
 	case r.Method == http.MethodPut:
 		s.put(w, r, body)
 	default:
@@ -70,6 +72,21 @@ func (s *server) put(w http.ResponseWriter, r *http.Request, body []byte) bool {
 	w.Header().Set("ETag", `"`+rand.Text()+`"`)
 	w.WriteHeader(response.Code)
 	return response.Code == http.StatusOK
+}
+
+// Writes an object unless it exists.
+func (s *server) create(w http.ResponseWriter, r *http.Request, body []byte) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	head := httptest.NewRequest(http.MethodHead, r.URL.EscapedPath(), nil)
+	head.Host = r.Host
+	response := httptest.NewRecorder()
+	s.emulator.ServeHTTP(response, head)
+	if response.Code == http.StatusOK {
+		fail(w, http.StatusPreconditionFailed, "PreconditionFailed")
+	} else {
+		s.put(w, r, body)
+	}
 }
 
 func (s *server) multipart(w http.ResponseWriter, r *http.Request, body []byte) {

@@ -147,9 +147,14 @@ fn backup(lab: &Lab) -> Result<()> {
     let restored = Secured::start(lab, "restored", &["guest", "operator"])?;
     lab.fails(&format!("restore --from URL {} --yes", restored.as_user("guest")), "ALTER")?;
     ensure_no_topic(&restored.nodes)?;
+    // The settings of other topics need not be readable.
+    workload::create_topic(&restored.nodes, "unrelated", 1, &[])?;
+    let denial = "--deny-principal User:operator --operation DescribeConfigs --topic unrelated";
+    lab.succeeds(&format!("kafka-acls {} --add {denial}", at(&restored.nodes)))?;
     let restore = format!("restore --from URL {} --yes", restored.as_user("operator"));
     lab.succeeds(&restore)?;
     drill::verify(&original, &restored.nodes, &Snapshot::of_copy(&restored.nodes)?, &acknowledged)?;
+    lab.fails(&format!("{restore} --topics {PROBES} --rename {PROBES}=unrelated"), "DESCRIBE_CONFIGS")?;
     ensure!(!restored.has_acls_of(lab, "reader")?, "the ACLs were restored without --acls");
     let plan = lab.succeeds(&format!("{restore} --acls --topics {PROBES} --rename {PROBES}=again"))?;
     ensure!(

@@ -6,9 +6,11 @@ use anyhow::{Context, Result, ensure};
 
 use super::{ensure_no_topic, ensure_values, write, write_topic};
 use crate::cluster::rig::client::Client;
+use crate::cluster::rig::wait_for;
 use crate::disaster::drill::{self, at};
 use crate::disaster::lab::{self, Lab, PREFIX, Software};
 use crate::server::System;
+use crate::store::{Fault, Proxy, SECRET_KEY, Settings};
 use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
@@ -26,6 +28,44 @@ pub fn run(tally: &mut Tally, _: System) {
     for (dir, name, test) in tests {
         tally.check(name, || Lab::new(&format!("disaster-store/{dir}"))?.run(test));
     }
+}
+
+/// Runs every command on the store behind the proxy, which has these settings of tiered storage.
+pub fn on_cloud(name: &str, settings: &Settings, proxy: &Proxy) -> Result<()> {
+    let (mut lab, mut properties) = (Lab::new(&format!("disaster-store/{name}"))?, String::new());
+    for (key, value) in settings {
+        match *key {
+            "ottla.tiered.url" => lab.url = value.replace("az://", "azure://"),
+            _ => properties += &format!("{key}={value}\n"),
+        }
+    }
+    fs::write(lab.dir.join("store.properties"), properties)?;
+    (lab.store_options, lab.secrets) =
+        (vec!["--store-config=store.properties".into()], vec![SECRET_KEY.into()]);
+    lab.run(|lab| {
+        let source = lab.cluster("source", Software::Ottla, 1)?;
+        write_topic(&source, "orders", &[], &["one"])?;
+        let mut backup = drill::start_backup(lab, &source)?;
+        drill::wait_for_point(lab, &mut backup)?;
+        lab.fails(&format!("backup run {} --to URL", at(&source)), "another process")?;
+
+        // A conflict is not a stored object.
+        proxy.inject(Fault::Status(409), &["PUT ", "data"]);
+        write(&source, "orders", &["two"])?;
+        wait_for("a rejected upload", || (proxy.affected() > 0).then_some(()).context("none came"))?;
+        proxy.heal();
+        drill::wait_for_point(lab, &mut backup)?;
+        let pruned = lab.json("backup prune --from URL --keep 0s")?;
+        ensure!(pruned["objects"].as_u64() > Some(0), "nothing was deleted: {pruned}");
+        write(&source, "orders", &["three"])?;
+        drill::wait_for_point(lab, &mut backup)?;
+        backup.stop()?;
+
+        let verified = lab.json("backup verify --from URL")?;
+        ensure!(verified["orphans"] == 0, "the prune has left objects: {verified}");
+        lab.succeeds(&format!("restore --from URL {} --rename orders=restored --yes", at(&source)))?;
+        ensure_values(&source, "restored", &["one", "two", "three"])
+    })
 }
 
 fn second_process(lab: &Lab) -> Result<()> {

@@ -9,6 +9,7 @@ use super::cluster::{Env, client, ottla};
 use super::outages::outlasts_slow_down;
 use super::topic::Topic;
 use crate::cluster::rig::{TIMEOUT, wait_for};
+use crate::it::disaster::store::on_cloud;
 use crate::it::{expect_failure, run_ok};
 use crate::process;
 use crate::store::{AZURE_ACCOUNT, BUCKET, SECRET_KEY, Settings, Store, azure_sas};
@@ -55,6 +56,10 @@ pub fn gcs(env: &Env) -> Result<()> {
     life_cycle(env, &settings, ["partNumber=2", "POST "])
 }
 
+pub fn gcs_backup(env: &Env) -> Result<()> {
+    on_cloud("gcs", &gcs_settings(env, format!("http://{}", env.proxy.address), SECRET_KEY)?, &env.proxy)
+}
+
 fn azure_settings(env: &Env, container: &str, credentials: Settings) -> Settings {
     let location = vec![
         ("ottla.tiered.url", format!("az://{container}/{}", env.prefix)),
@@ -75,6 +80,10 @@ pub fn azure_key(env: &Env) -> Result<()> {
         &azure_settings(env, BUCKET, connection_string(env, SECRET_KEY)),
         ["blockid=", "blocklist"],
     )
+}
+
+pub fn azure_backup(env: &Env) -> Result<()> {
+    on_cloud("azure", &azure_settings(env, BUCKET, connection_string(env, SECRET_KEY)), &env.proxy)
 }
 
 pub fn azure_signature(env: &Env) -> Result<()> {

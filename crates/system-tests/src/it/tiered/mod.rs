@@ -124,12 +124,17 @@ const GARAGE: &[Check] = &[
 const GCS: &[Check] = &[
     ("gcs: uploads, retries, reads, listing and deletion, with an access token", clouds::gcs),
     ("gcs-refusals: a wrong token and an invalid file fail doctor and the start", clouds::gcs_refusals),
+    ("gcs-backup: a backup with a conflict, a second process, prune, verify and restore", clouds::gcs_backup),
     ("certificates: a private CA and a self-signed certificate work only if trusted", clouds::certificates),
 ];
 
 const AZURE: &[Check] = &[
     ("azure-key: uploads, retries, reads, listing and deletion, with a connection string", clouds::azure_key),
     ("azure-signature: the same with a shared access signature", clouds::azure_signature),
+    (
+        "azure-backup: a backup with a conflict, a second process, prune, verify and restore",
+        clouds::azure_backup,
+    ),
     ("azure-refusals: a wrong key and a missing container fail doctor and the start", clouds::azure_refusals),
 ];
 
