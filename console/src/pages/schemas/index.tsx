@@ -29,7 +29,7 @@ export const routes: Route[] = [
 ];
 
 const SETTINGS =
-  'ottla.ops.schema.registry.url=http://localhost:8081\nottla.ops.schema.registry.user.info=USER:PASSWORD';
+  'ottla.schema.registry.listener=localhost:8081\n\nottla.ops.schema.registry.url=http://registry:8081\nottla.ops.schema.registry.user.info=USER:PASSWORD';
 
 function SubjectsPage() {
   const list = useList();

@@ -25,7 +25,7 @@ export const t = defineText(
     noneHelp: 'Producers usually register their schemas on first use. You can also register one here.',
     noRegistry: 'No schema registry is configured',
     noRegistryHelp:
-      'With a registry that has Confluent’s API, the console lists its schemas, and reads and writes Avro, Protobuf and JSON Schema records. Add its address to this node’s configuration and restart the node. The second key is only for a registry that requires a password.',
+      'With a registry that has Confluent’s API, the console lists its schemas, and reads and writes Avro, Protobuf and JSON Schema records. Change this node’s configuration and restart the node. The first key starts the built-in registry. For another registry, set its address instead, and a password if it requires one.',
     versionCount: (count: number) => (count === 1 ? 'The only version' : `One of ${count} versions`),
     versionLabel: (version: number, isLatest: boolean) => `Version ${version}${isLatest ? ' (latest)' : ''}`,
     compare: (version: number) => `Compare with version ${version}`,
@@ -93,7 +93,7 @@ export const t = defineText(
     noneHelp: '보통 프로듀서가 스키마를 처음 사용할 때 등록합니다. 여기에서 직접 등록할 수도 있습니다.',
     noRegistry: '스키마 레지스트리가 설정되지 않았습니다',
     noRegistryHelp:
-      'Confluent API를 제공하는 레지스트리를 연결하면 콘솔에서 스키마를 조회하고 Avro, Protobuf, JSON Schema 레코드를 읽고 쓸 수 있습니다. 이 노드의 설정에 주소를 추가한 뒤 노드를 재시작하세요. 두 번째 키는 레지스트리가 비밀번호를 요구할 때만 필요합니다.',
+      'Confluent API를 제공하는 레지스트리를 연결하면 콘솔에서 스키마를 조회하고 Avro, Protobuf, JSON Schema 레코드를 읽고 쓸 수 있습니다. 이 노드의 설정을 바꾼 뒤 노드를 재시작하세요. 첫 번째 키는 내장 레지스트리를 시작합니다. 다른 레지스트리를 쓰려면 대신 그 주소를 설정하고, 필요하면 비밀번호도 설정하세요.',
     versionCount: (count) => `전체 버전 ${count}개`,
     versionLabel: (version, isLatest) => `버전 ${version}${isLatest ? ' (최신)' : ''}`,
     compare: (version) => `버전 ${version} 대비 변경 사항`,
