@@ -186,13 +186,18 @@ fn properties(node: &Node, nodes: &[Node], fixed: bool) -> String {
         put("", &[("inter.broker.listener.name", "PLAINTEXT".to_owned())]);
     }
     put("Data directories.", &[("log.dirs", node.data.clone())]);
+    put(
+        "Defaults for new topics. The active controller applies its own, so they must be the same on every node.",
+        &[
+            ("num.partitions", brokers.max(1).to_string()),
+            ("default.replication.factor", replicas.to_string()),
+            ("min.insync.replicas", in_sync.to_string()),
+        ],
+    );
     if node.broker {
         put(
-            "Defaults for new topics, and settings of the internal topics.",
+            "Settings of the internal topics.",
             &[
-                ("num.partitions", brokers.max(1).to_string()),
-                ("default.replication.factor", replicas.to_string()),
-                ("min.insync.replicas", in_sync.to_string()),
                 ("offsets.topic.replication.factor", replicas.to_string()),
                 ("transaction.state.log.replication.factor", replicas.to_string()),
                 ("transaction.state.log.min.isr", in_sync.to_string()),
@@ -275,6 +280,13 @@ mod tests {
             }
             assert_eq!(lists.len(), 1, "{lists:?}");
         }
+    }
+
+    #[test]
+    fn a_dedicated_controller_has_the_defaults_for_new_topics() {
+        let plan = plan(&arguments(&["b1", "b2", "b3"], &["c1"])).unwrap();
+        let text = properties(&plan[3], &plan, true);
+        assert!(text.contains("default.replication.factor=3\nmin.insync.replicas=2\n"), "{text}");
     }
 
     #[test]
