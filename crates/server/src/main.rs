@@ -42,15 +42,17 @@ usage: ottla COMMAND [ARGUMENTS]
   node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
   backup run | list | verify | prune                copy a cluster continuously to S3, GCS, Azure or a folder
   restore --from URL [--at TIME] [--yes]            restore a backup, with the same offsets
-  tier status | verify                              show local and remote data; check the objects of tiered storage
+  tier status | verify | recover | prune            show, check and repair the data in tiered storage
   mirror create | list | status | pause | resume    follow another cluster, with the same offsets
   mirror failover | promote | failback | delete     switch between a mirror and its source
+  mirror unfence                                    make the source writable again after a promotion
   produce, consume -t TOPIC                         produce from stdin, consume to stdout (kcat's options)
   config init | check | explain | migrate           create, validate, explain and migrate configuration files
   completion bash | zsh | fish, man [NAME]          print shell completions and manual pages
   kafka-storage random-uuid | format | info ...     the same as bin/kafka-storage.sh
   kafka-server-start [-daemon] FILE [--override property=value]*
   kafka-server-stop [--process-role ROLE] [--node-id ID]
+  kafka-topics, kafka-configs, ...                  Kafka's other tools, with their usual options
   version
 ";
 
