@@ -3,8 +3,9 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use md5::{Digest, Md5};
-use ottla_remote_storage::{ErrorKind, Fault};
+use ottla_remote_storage::{ErrorKind, Fault, Objects};
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 
 use crate::server::*;
 use crate::support::*;
@@ -131,6 +132,26 @@ async fn every_upload_has_the_cheapest_checksum_that_the_server_checks() {
         assert_eq!(put.header("x-amz-storage-class"), Some("STANDARD_IA"));
     }))
     .await;
+}
+
+#[tokio::test]
+async fn conditional_writes_test_the_crc_without_a_probe_object() {
+    for (behaviour, expected) in [("checks", CRC), ("ignores", SHA256), ("rejects", SHA256)] {
+        let server = bucket(move |request| {
+            let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, &request.body).to_be_bytes();
+            let is_right = request.header(CRC)? == BASE64_STANDARD.encode(crc);
+            (behaviour == "rejects" || behaviour == "checks" && !is_right).then(|| refusal(400, "BadDigest"))
+        })
+        .await;
+        let objects = Objects::new(Fixture::new().config(&s3(&server.url)).unwrap(), Handle::current());
+        let bytes = vec![7; 1 << 20];
+        for name in ["0.log", "1.log"] {
+            objects.put_if_absent(name, bytes.clone().into()).await.unwrap();
+            assert!(objects.get_small(name, 2 << 20).await.unwrap() == bytes);
+        }
+        assert_eq!([server.count(&["PUT ", "1.log"]), server.count(&["PUT ", "1.log", expected])], [1, 1]);
+        assert_eq!(server.count(&["PUT "]), server.count(&["PUT ", ".log", "if-none-match"]), "{behaviour}");
+    }
 }
 
 #[tokio::test]
