@@ -1,12 +1,13 @@
 //! One node with a backup, and another that mirrors it: a lagging copy, a lost source, a gap and a recreated topic.
 
+use std::net::TcpStream;
 use std::process::Command;
 
 use anyhow::Result;
 
 use super::prometheus::Prometheus;
 use crate::batch::{self, Batch};
-use crate::cluster::rig::{Program, Rig, TIMEOUT};
+use crate::cluster::rig::{Program, Rig, TIMEOUT, wait_for};
 use crate::process::{self, scratch};
 use crate::programs;
 use crate::server::{System, free_ports};
@@ -49,6 +50,8 @@ pub fn run() -> Result<()> {
         programs::Program::start(&dir, "backup", command)
     };
     let backup = start_backup(&source)?;
+    // Until the backup has bound its port, Prometheus would be given the same one.
+    wait_for("the backup's metrics", || Ok(TcpStream::connect(&address)?))?;
     let mut prometheus = Prometheus::start_with_backup(&dir, &[standby.node(1).ops_port], Some(port))?;
     mirror(&["status", "dr", "--wait", "60"])?;
     prometheus.wait_for_data("ottla_backup_gaps_total == 0")?;
