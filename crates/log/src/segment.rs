@@ -1,7 +1,7 @@
 //! A log segment with its indexes (Kafka: `LogSegment`). It handles offsets and positions, not producers or
 //! epochs.
 
-use ottla_records::ids::{NO_TIMESTAMP, Offset, TimestampMs};
+use ottla_records::ids::{NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 
 use crate::config::LogConfig;
 use crate::dir::{LogDir, RemovalReason};
@@ -354,6 +354,9 @@ impl Segment {
 
     /// Returns the segment's end offset, or its base offset if it is empty. Fails with [`Error::Corrupt`] if
     /// the file ends in a partial batch or the last index entry does not point to its batch.
+    ///
+    /// Apache Kafka 3 writes one entry for all batches of a follower's or the cleaner's append: the last one's offset with the
+    /// first one's position. Kafka 1 and earlier wrote the first offset.
     pub(crate) fn next_offset(&self, files: SegmentFiles<'_>) -> Result<Offset, Error> {
         if self.size == 0 {
             return Ok(self.base);
@@ -362,14 +365,18 @@ impl Segment {
         let position = indexed.map_or(0, |entry| entry.position);
         let file = files.file(FileKind::Log)?;
         let mut heads = Heads::new(files, &*file, position, self.size);
-        let first = heads.next()?;
-        let expected = indexed.map(|entry| self.base + i64::from(entry.offset));
-        if expected.is_some() && first.map(|head| head.last_offset) != expected {
-            return Err(files.corrupt(FileKind::OffsetIndex, 0, "its last entry leads to another batch"));
-        }
-        let mut next = first.map_or(self.base, |head| head.last_offset.saturating_add(1));
-        while let Some(Head { last_offset, .. }) = heads.next()? {
+        let mut unmatched = indexed.map(|entry| self.base + i64::from(entry.offset));
+        let mut next = self.base;
+        while let Some(Head { base_offset, last_offset, leader_epoch, .. }) = heads.next()? {
+            // A compressed message of the old formats does not state its first offset.
+            let is_legacy = leader_epoch == NO_LEADER_EPOCH && base_offset == last_offset;
+            unmatched
+                .take_if(|it| [base_offset, last_offset].contains(it) || (is_legacy && *it < last_offset));
             next = last_offset.saturating_add(1);
+        }
+        // An entry for position 0 is the padding of an index that Apache Kafka did not close.
+        if unmatched.is_some() || (indexed.is_some() && position == 0) {
+            return Err(files.corrupt(FileKind::OffsetIndex, 0, "its last entry leads to another batch"));
         }
         Ok(next)
     }

@@ -463,6 +463,36 @@ mod tests {
     }
 
     #[test]
+    fn the_gaps_of_a_log_that_kafka_used_to_compact_are_no_loss() {
+        for (clean, recovery_point) in [(false, 0), (false, 10), (true, 11)] {
+            let temp = tempfile::tempdir().expect("a directory");
+            let dir = LogDir::open(temp.path(), DirOptions::default()).expect("a log directory");
+            let write = |offset: i64, extension: &str, bytes: Vec<u8>| {
+                std::fs::write(temp.path().join(format!("t-0/{offset:020}.{extension}")), bytes)
+                    .expect("room");
+            };
+            std::fs::create_dir(temp.path().join("t-0")).expect("room");
+            for base in [0, 10] {
+                let mut batch = ottla_records::BatchBuilder::new(base).leader_epoch(0);
+                batch.append(&ottla_records::NewRecord::new(0, None, Some(b"value")));
+                write(base, "log", batch.build());
+                write(base, "index", Vec::new());
+                write(base, "timeindex", Vec::new());
+            }
+            // The snapshot of a shutdown, without producers.
+            let checksum = ottla_records::crc::crc32c(&[0; 4]).to_be_bytes();
+            write(1, "snapshot", [&[0, 1][..], &checksum, &[0; 4]].concat());
+            let mut found = Checkpoints { recovery_point, first_dirty: Some(10), ..Checkpoints::default() };
+            for clean in [clean, false] {
+                let opened = Opening { clean, ..opening(&dir, "t", 1, Some(found)) }.open_whole();
+                let Ok(Opened::Log(log, _)) = opened else { panic!("{found:?}: {opened:?}") };
+                assert_eq!((log.log_start(), log.log_end(), log.config().compact), (0, 11, false));
+                found = Checkpoints::of(&log);
+            }
+        }
+    }
+
+    #[test]
     fn the_log_of_another_topic_is_not_taken_for_this_one() {
         let temp = tempfile::tempdir().expect("a directory");
         let dir = LogDir::open(temp.path(), DirOptions::default()).expect("a log directory");

@@ -81,28 +81,51 @@ impl Opening<'_> {
     }
 
     /// Like [`Opening::open_whole`], but a log of a tiered `topic` is also damaged if it has lost the producer state of its
-    /// remote records. The files alone do not tell: after a crash, any log may seem to start before its first segment.
+    /// remote records, and that cannot be restored. The files alone do not tell: after a crash, any log may seem to start
+    /// before its first segment.
     ///
     /// # Errors
     /// As [`Opening::open_whole`].
     pub fn open_for(&self, topic: &TopicRules) -> Result<Opened, Error> {
         if let Some(found) = self.found.filter(|_| topic.remote.enabled) {
-            Log::check_remote_producers(self.dir, &self.partition, found.log_start.unwrap_or(0))?;
+            let (dir, partition) = (self.dir, &self.partition);
+            match Log::check_remote_producers(dir, partition, found.log_start.unwrap_or(0)) {
+                Err(Error::Corrupt { path, .. })
+                    if Log::restore_remote_producers(dir, partition, &self.options())? =>
+                {
+                    tracing::warn!(
+                        "rebuilt {} from a later snapshot: it was missing or damaged",
+                        path.display()
+                    );
+                }
+                checked => checked?,
+            }
         }
         self.open_whole()
     }
 
-    fn open_log(&self, must_be_whole: bool) -> Result<Opened, Error> {
-        let Opening { dir, partition, .. } = self;
+    fn options(&self) -> OpenOptions {
         let found = self.found.unwrap_or_default();
-        let options = OpenOptions {
+        OpenOptions {
             config: self.config.clone(),
             now_ms: self.now_ms,
             clean: self.clean,
             recovery_point: found.recovery_point,
             log_start: found.log_start.unwrap_or(0),
             high_watermark: found.high_watermark,
-        };
+        }
+    }
+
+    fn open_log(&self, must_be_whole: bool) -> Result<Opened, Error> {
+        let Opening { dir, partition, .. } = self;
+        let (found, mut options) = (self.found.unwrap_or_default(), self.options());
+        // Apache Kafka keeps the cleaner's checkpoint when `cleanup.policy` changes. The gaps of its compaction are no lost
+        // records, even if they are above its recovery point or have the producer snapshot of a shutdown.
+        let was_compacted = !self.config.compact && found.first_dirty.is_some();
+        if was_compacted {
+            options.config =
+                Arc::new(LogConfig { compact: true, delete: false, ..LogConfig::clone(&self.config) });
+        }
         let (mut log, mut report) = if self.found.is_none() {
             (Log::create(dir, partition, Some(self.topic_id), &options)?, LoadReport::default())
         } else {
@@ -117,6 +140,12 @@ impl Opening<'_> {
             let reason =
                 format!("the log ends at offset {end}, but the records up to {durable} were durable");
             return Err(Error::Corrupt { path: log.path().to_owned(), position: log.size(), reason });
+        }
+        if was_compacted {
+            // The next checkpoints lack that entry. So raise the recovery point, and let retention remove such snapshots.
+            let settled = log.flush(self.now_ms).and_then(|_| log.apply_retention(self.now_ms)).map(drop);
+            settled.or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
+            log.set_config(self.config.clone());
         }
         if log.topic_id().is_none() {
             let lost = Repair::LostTopicId { file: log.path().join("partition.metadata") };

@@ -82,13 +82,13 @@ impl Log {
     }
 
     /// Fails if the log file of a durable segment is missing between two others. `bases` are the offsets of the files that
-    /// such a segment would have left behind.
+    /// such a segment would have left behind, and whether each is an index rather than a producer snapshot.
     pub(super) fn check_for_missing_segments(
         &self,
-        bases: impl Iterator<Item = Offset>,
+        bases: impl Iterator<Item = (Offset, bool)>,
         options: &OpenOptions,
     ) -> Result<(), Error> {
-        for base in bases {
+        for (base, is_index) in bases {
             let at = self.segment_at(base);
             let [previous, next, ..] = &self.segments[at.min(self.segments.len())..] else { continue };
             let is_durable = options.clean || base < options.recovery_point;
@@ -99,7 +99,8 @@ impl Log {
             let end = previous.next_offset(files)?;
             // A snapshot may be left at the start of a gap.
             let is_gap = self.boundary_at(next.base).is_some_and(|it| it.previous_end == Some(end));
-            if end <= base && !is_gap {
+            // Apache Kafka keeps the snapshot of a shutdown until its next start, also if it compacts the records around it.
+            if (end == base || (end < base && is_index)) && !is_gap {
                 let reason =
                     format!("the file is missing, and with it the offsets {base} to {}", next.base - 1);
                 return Err(SegmentFiles { base, ..files }.corrupt(FileKind::Log, 0, reason));

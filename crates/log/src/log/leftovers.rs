@@ -49,15 +49,9 @@ fn list(dir: &LogDir, path: &Path) -> Result<Vec<String>, Error> {
     Ok(files.filter_map(|entry| entry.name.into_string().ok()).collect())
 }
 
-/// Returns the base offset of the first log file.
-pub(super) fn first_segment(dir: &LogDir, path: &Path) -> Result<Option<Offset>, Error> {
-    let files = list(dir, path)?;
-    Ok(files
-        .iter()
-        .filter_map(|name| offset_of(name))
-        .filter(|(_, rest)| *rest == "log")
-        .map(|(base, _)| base)
-        .min())
+/// Returns the log's files without changing any.
+pub(super) fn names(dir: &LogDir, path: &Path) -> Result<Names, Error> {
+    Ok(classify(dir, path, &list(dir, path)?))
 }
 
 /// Completes or rolls back interrupted operations, and returns the remaining files.
@@ -68,9 +62,13 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
         resolve_swaps(dir, path, &files, report)?;
         files = list(dir, path)?;
     }
+    Ok(classify(dir, path, &files))
+}
+
+fn classify(dir: &LogDir, path: &Path, files: &[String]) -> Names {
     let mut names = Names::default();
     let mut indexes = Vec::new();
-    for name in &files {
+    for name in files {
         match offset_of(name) {
             Some((offset, "log")) => names.logs.push(offset),
             Some((offset, "snapshot")) => names.snapshots.push(offset),
@@ -96,7 +94,7 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
             names.orphans.push((offset, orphan));
         }
     }
-    Ok(names)
+    names
 }
 
 /// Whether a file is left from an interrupted operation. KRaft snapshots (`.checkpoint.deleted`) are managed

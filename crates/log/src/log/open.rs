@@ -337,8 +337,8 @@ impl Log {
         if !was_compacting {
             // Compaction can leave a snapshot in a gap.
             let snapshots = names.snapshots.iter().filter(|_| !options.config.compact);
-            let bases = names.orphans.iter().map(|(base, _)| base).chain(snapshots);
-            log.check_for_missing_segments(bases.copied(), options)?;
+            let indexes = names.orphans.iter().map(|(base, _)| (*base, true));
+            log.check_for_missing_segments(indexes.chain(snapshots.map(|base| (*base, false))), options)?;
             log.check_for_missing_start(&names.orphans)?;
         }
         for (_, file) in names.orphans {

@@ -29,6 +29,11 @@ impl Seal {
         Some(Seal { base, checksum })
     }
 
+    /// Whether it belongs to the segment at `base`, whose transaction index has another checksum.
+    pub(super) fn is_broken(self, base: Offset, checksum: u32) -> bool {
+        self.base == base && self.checksum != checksum
+    }
+
     fn file_name(self) -> String {
         format!("{:020}.{PREFIX}{}{SUFFIX}", self.base, self.checksum)
     }
@@ -38,7 +43,7 @@ impl Log {
     /// Whether the transaction index of the segment at index `at` differs from its seal.
     pub(super) fn has_broken_seal(&self, at: usize) -> bool {
         let segment = &self.segments[at];
-        self.seals.iter().any(|seal| seal.base == segment.base && seal.checksum != segment.aborted.checksum())
+        self.seals.iter().any(|seal| seal.is_broken(segment.base, segment.aborted.checksum()))
     }
 
     /// Makes the seals match the transaction indexes, as far as disk space and file descriptors allow.

@@ -3,19 +3,20 @@
 //! Its log start offset and leader epochs reach back before its first segment. Recovery cannot rebuild those epochs or
 //! the producer state at that segment, so both are durable before a segment is deleted.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_records::{Entry, mutant};
 
 use super::identity::unless_corrupt;
-use super::{Log, ReadUpTo, leftovers, snapshot_path};
+use super::{Log, OpenOptions, ReadUpTo, leftovers, snapshot_path};
 use crate::dir::{LogDir, PartitionDir, decode_pairs, encode_pairs};
 use crate::epochs::Epochs;
 use crate::error::Error;
 use crate::fs::{read_file, replace_file};
-use crate::index::FileKind;
-use crate::producers::snapshot;
+use crate::index::{AbortedIndex, FileKind, SegmentFiles};
+use crate::producers::{ProducerEntry, snapshot};
 use crate::slice::Slice;
 
 /// The state that a log needs to continue at an offset without the records before it.
@@ -73,7 +74,7 @@ impl Log {
         log_start: Offset,
     ) -> Result<(), Error> {
         let path = dir.partition_path(partition);
-        let Some(base) = leftovers::first_segment(dir, &path)? else { return Ok(()) };
+        let Some(&base) = leftovers::names(dir, &path)?.logs.first() else { return Ok(()) };
         let epochs =
             unless_corrupt(Epochs::load(&**dir.disk(), &path))?.filter(|epochs| !epochs.is_partial());
         let first_epoch =
@@ -83,9 +84,63 @@ impl Log {
             return Ok(());
         }
         let reason = format!(
-            "the file is missing or damaged, and cannot be rebuilt because the records before offset {base} are in tiered storage"
+            "the file is missing or damaged, and the records before offset {base}, from which it is rebuilt, are in tiered storage"
         );
         Err(Error::corrupt(&file, 0, reason))
+    }
+
+    /// Rebuilds the snapshot that [`Log::check_remote_producers`] lacks, from a later one and the transaction indexes between
+    /// them. Returns false if those files are missing, damaged, or not durable and committed.
+    ///
+    /// Apache Kafka does not keep a snapshot for every segment: rebuilding one segment's indexes deletes the later snapshots.
+    /// The result omits what the batches up to the later snapshot replace anyway.
+    pub fn restore_remote_producers(
+        dir: &LogDir,
+        partition: &PartitionDir,
+        options: &OpenOptions,
+    ) -> Result<bool, Error> {
+        let path = dir.partition_path(partition);
+        let names = leftovers::names(dir, &path)?;
+        let Some(&base) = names.logs.first() else { return Ok(false) };
+        let limit = options.recovery_point.min(options.high_watermark);
+        // After a crash, the segment that has the recovery point is not trusted.
+        let flushed = names.logs.iter().copied().rfind(|it| *it <= limit).unwrap_or(base);
+        let limit = if options.clean { limit } else { flushed };
+        let mut later = None;
+        for end in names.snapshots.iter().copied().filter(|end| base < *end && *end <= limit) {
+            if let Some(bytes) = valid_snapshot(dir, &snapshot_path(&path, end))? {
+                later = snapshot::decode(&bytes).ok().map(|producers| (end, producers));
+                break;
+            }
+        }
+        let Some((end, producers)) = later else { return Ok(false) };
+        let mut producers: BTreeMap<_, _> = producers.into_iter().collect();
+        producers.retain(|_, entry| entry.rewind(base));
+        let mut aborted = Vec::new();
+        for segment in names.logs.iter().copied().take_while(|it| *it < end) {
+            let key = dir.handles().new_keys(4);
+            let files = SegmentFiles { dir, path: &path, base: segment, key, suffix: "", swapped: 0 };
+            let is_sealed = |index: &AbortedIndex| {
+                !names.seals.iter().any(|seal| seal.is_broken(segment, index.checksum()))
+            };
+            let collected = AbortedIndex::load(files).and_then(|index| {
+                index
+                    .filter(is_sealed)
+                    .map(|index| index.collect(files, base, base, &mut aborted))
+                    .transpose()
+            });
+            files.close(FileKind::TxnIndex);
+            if collected?.is_none() {
+                return Ok(false);
+            }
+        }
+        for txn in aborted {
+            let entry = producers.entry(txn.producer_id).or_insert_with(ProducerEntry::unknown);
+            entry.transaction_start = txn.first_offset;
+        }
+        let bytes = snapshot::encode(producers.iter().map(|(id, entry)| (*id, entry)));
+        let file = snapshot_path(&path, base);
+        dir.changed("write", &file, replace_file(&**dir.disk(), &file, &bytes)).map(|()| true)
     }
 
     /// Returns whether the offsets from [`Log::log_start`] to [`Log::local_log_start`] are in remote storage.

@@ -107,6 +107,13 @@ impl ProducerEntry {
         old > 0
     }
 
+    /// Forgets the batches and the transaction that begin at or after `offset`. Returns whether anything is left.
+    pub(crate) fn rewind(&mut self, offset: Offset) -> bool {
+        self.count = self.batches().partition_point(|batch| batch.last_offset < offset) as u8;
+        self.transaction_start = self.open_transaction().filter(|first| *first < offset).unwrap_or(-1);
+        self.count > 0 || self.transaction_start >= 0
+    }
+
     pub(super) fn add_batch(&mut self, epoch: ProducerEpoch, batch: AppendedBatch) {
         self.set_epoch(epoch);
         if usize::from(self.count) == BATCHES_REMEMBERED {

@@ -162,13 +162,41 @@ fn the_last_segments_index_is_checked_even_after_a_clean_stop() {
     let index = "00000000000000000040.index";
     let right = bench.file(index);
     assert_eq!(right.len(), 8);
-    for wrong in [[0, 0, 0, 9, 0, 0, 0, 100], [0, 0, 0, 8, 0, 0, 2, 148], [0, 0, 0, 9, 0, 255, 0, 0]] {
+    for wrong in [[0, 0, 0, 9, 0, 0, 0, 100], [0, 0, 0, 8, 0, 0, 2, 148], [0, 0, 0, 9, 0, 255, 0, 0], [0; 8]]
+    {
         bench.overwrite(index, &wrong);
         let (log, report) = bench.open(true, 0);
         assert_eq!((log.log_end(), records(&log, 0)), (50, all.clone()));
         assert_eq!(bench.file(index), right);
         assert!(matches!(report.repairs[..], [Repair::RebuiltIndexes { .. }]), "{report:?}");
     }
+}
+
+#[test]
+fn the_index_entries_of_older_kafka_releases_are_no_damage() {
+    let size = batch(5, NOW).len() as u32;
+    // The second batch is indexed with its first offset, or with the last offset of the third or fourth.
+    for offset in [5u32, 14, 19] {
+        for clean in [true, false] {
+            let (bench, all) = closed();
+            bench.overwrite(INDEX, &[offset.to_be_bytes(), size.to_be_bytes()].concat());
+            let (mut log, report) = bench.open(clean, 40);
+            assert_eq!((report.repairs, records(&log, 0)), (Vec::new(), all.clone()), "{offset}");
+            log.truncate_to(35, NOW).unwrap();
+            assert_eq!(records(&log, 0), all[..35], "{offset}");
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_among_offsets_that_kafka_has_compacted_is_no_lost_segment() {
+    let (bench, all) = closed();
+    let snapshot = bench.file("00000000000000000020.snapshot");
+    for extension in ["log", "index", "timeindex", "snapshot"] {
+        bench.remove(&format!("00000000000000000020.{extension}"));
+    }
+    bench.overwrite("00000000000000000030.snapshot", &snapshot);
+    assert_eq!(records(&bench.open(true, 50).0, 0), [&all[..20], &all[40..]].concat());
 }
 
 #[test]

@@ -178,6 +178,46 @@ fn a_log_without_the_producer_state_of_its_remote_records_is_damaged() {
 }
 
 #[test]
+fn the_producer_state_of_remote_records_is_restored_from_a_later_snapshot() {
+    let bench = bench();
+    let mut log = bench.create();
+    log.set_tiered(true);
+    // Producer 1 is idle from here on. The transactions of 2, 3 and 4 are aborted, committed and left open.
+    append(&mut log, &idempotent(1, 0, 0, 1)).unwrap();
+    for id in 2..=4 {
+        append(&mut log, &transactional(id, 0, 0, 1)).unwrap();
+    }
+    log.roll(NOW).unwrap();
+    append(&mut log, &transactional(2, 0, 1, 1)).unwrap();
+    end_transaction(&mut log, 2, false);
+    end_transaction(&mut log, 3, true);
+    append(&mut log, &transactional(3, 0, 1, 1)).unwrap();
+    log.roll(NOW).unwrap();
+    log.set_high_watermark(8);
+    log.flush(NOW).unwrap();
+    assert_eq!(log.delete_uploaded(1, 8, NOW).unwrap(), 1);
+    let expected = log.producers.encode();
+    drop(log);
+    bench.remove("00000000000000000004.snapshot");
+    let restore = |recovery_point, high_watermark| {
+        let options = OpenOptions { recovery_point, high_watermark, ..bench.options(false) };
+        Log::restore_remote_producers(&bench.dir(), &partition(), &options).unwrap()
+    };
+    assert!(!restore(7, 8) && !restore(8, 7) && !restore(OpenOptions::LOST, 8));
+    const INDEX: &str = "00000000000000000004.txnindex";
+    let index = bench.file(INDEX);
+    bench.remove(INDEX);
+    assert!(!restore(8, 8), "the aborted transaction would be forgotten");
+    bench.overwrite(INDEX, &index);
+    assert!(restore(8, 8));
+    // Recovery rebuilds the transaction index and the later snapshot from the restored one.
+    let log = recover(&bench);
+    assert_eq!(log.producers.encode(), expected);
+    let aborted = log.aborted_transactions(0, 8).unwrap();
+    assert!(matches!(aborted[..], [AbortedTxn { producer_id: 2, first_offset: 1, last_offset: 5, .. }]));
+}
+
+#[test]
 fn a_restart_from_the_tier_is_atomic_under_power_loss() {
     let prefix = filled(&bench()).prefix(40, NOW).unwrap();
     let log = with_power_loss(Bench::create, |log| log.restart_after(&prefix, 0, NOW), &[0, 40]);
