@@ -5,15 +5,15 @@ mod jvm;
 mod process;
 pub(super) mod running;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
 use ottla_cli::config_file;
 use ottla_config::key::{Key, Support};
 use ottla_config::keys::{listener_base, node_key};
 use ottla_config::{NodeConfig, Problem, Properties, older};
-use ottla_log::MetaProperties;
-use ottla_log::fs::RealDisk;
+use ottla_log::fs::{Disk, RealDisk};
+use ottla_log::{CheckpointKind, DirKind, MetaProperties, PartitionDir};
 use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::{ConfigResource, Image};
 use ottla_metadata::{Delta, MetadataVersion, decode_supported};
@@ -261,6 +261,9 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) -> Option<Image> {
         image.topics.len()
     ));
     check_topics(findings, image, config);
+    if config.roles.broker {
+        check_logs(findings, image, config);
+    }
     Some(image.clone())
 }
 
@@ -305,6 +308,44 @@ fn check_topics(findings: &mut Findings, image: &Image, config: &NodeConfig) {
         findings.warn(format_args!(
             "topics whose only replica of a partition is on this node are unavailable during the migration: {}",
             abbreviate(&unreplicated)
+        ));
+    }
+}
+
+/// Reports the logs and checkpoints whose absence could cost records at the start.
+fn check_logs(findings: &mut Findings, image: &Image, config: &NodeConfig) {
+    let mut held = HashSet::new();
+    for dir in config.dirs.data.iter().map(Path::new) {
+        // The validation of the start reports a directory that cannot be listed.
+        let entries = RealDisk.list(dir).unwrap_or_default();
+        let names = entries.iter().filter_map(|entry| PartitionDir::parse(entry.name.to_str()?).ok());
+        let logs = names.filter(|name| matches!(name.kind, DirKind::Current | DirKind::Future(_)));
+        held.extend(logs.map(|name| (name.topic, name.partition)));
+        // Apache Kafka creates the two files together. Its leader epochs are no reliable substitute for the log start offsets.
+        let [recovery, start] =
+            [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart].map(|kind| dir.join(kind.file_name()));
+        if recovery.exists() && !start.exists() {
+            findings.block(format_args!(
+                "{} is missing, so the log start offsets are unknown\n        \
+                 next: run Apache Kafka for a minute, which writes the file again",
+                start.display()
+            ));
+        }
+    }
+    let mut missing = Vec::new();
+    for topic in image.topics.iter_by_name() {
+        for (index, partition) in topic.partitions.iter() {
+            let is_eligible = partition.isr.iter().chain(partition.elr()).any(|id| *id == config.node_id);
+            if is_eligible && !held.contains(&(topic.name.to_string(), *index)) {
+                missing.push(format!("{}-{index}", topic.name));
+            }
+        }
+    }
+    if !missing.is_empty() {
+        findings.block(format_args!(
+            "log.dirs has no log of these in-sync replicas, which could lead without their records: {}\n        \
+             next: add their directory to log.dirs; if it is lost, let Apache Kafka fetch them again first",
+            abbreviate(&missing)
         ));
     }
 }
@@ -384,6 +425,14 @@ mod tests {
     fn reports_differences_and_changes_nothing() {
         let (_dir, file) = formatted("");
         append(&file, &topic("kept-small"));
+        let data = file.with_file_name("data");
+        std::fs::write(data.join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
+        let text = check(&file, None).unwrap().lines(false).join("\n");
+        for word in ["without their records: kept-small-0", "log-start-offset-checkpoint is missing"] {
+            assert!(text.lines().any(|line| line.starts_with("error") && line.contains(word)), "{text}");
+        }
+        std::fs::write(data.join("log-start-offset-checkpoint"), "0\n0\n").unwrap();
+        std::fs::create_dir(data.join("kept-small-0")).unwrap();
         let before = std::fs::read_dir(file.with_file_name("data")).unwrap().count();
         let findings = check(&file, None).unwrap();
         let text = findings.lines(false).join("\n");
