@@ -1,16 +1,18 @@
 #!/usr/bin/env python3
-"""Has a release write the data fixture of its format: write.py RELEASE_DIRECTORY FORMAT [PORT]
+"""Has a release write the data fixture of its format: write.py RELEASE_DIRECTORY FORMAT[-full] [PORT]
 
 Needs confluent-kafka and OpenSSL. See README.md.
 """
-import glob, os, subprocess, sys, tarfile, tempfile, time
+import glob, os, socket, struct, subprocess, sys, tarfile, tempfile, time
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-RELEASE, FORMAT = os.path.abspath(sys.argv[1]), int(sys.argv[2])
+RELEASE, FORMAT = os.path.abspath(sys.argv[1]), sys.argv[2]
 PORT = int(sys.argv[3]) if len(sys.argv) > 3 else 9092
-IS_TIERED = FORMAT >= 3
+IS_TIERED, IS_FULL = int(FORMAT.removesuffix("-full")) >= 3, FORMAT.endswith("-full")
+FOREVER_MS = 10**14
+SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 CLIENT = {"bootstrap.servers": f"localhost:{PORT}", "log_level": 0}
 work = tempfile.TemporaryDirectory()
 DIR, node = work.name, None
@@ -38,6 +40,27 @@ if IS_TIERED:
         "rsm.config.encryption.key.pairs.test.private.key.file": "{dir}/private.pem",
         "rsm.config.encryption.key.pairs.test.public.key.file": "{dir}/public.pem",
     }
+if IS_FULL:
+    SETTINGS |= {
+        "listeners": "PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller_port},SASL://localhost:{sasl_port}",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512",
+        "listener.name.sasl.scram-sha-256.sasl.jaas.config": f"{SCRAM};",
+        "listener.name.sasl.scram-sha-512.sasl.jaas.config": f"{SCRAM};",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
+        "delegation.token.secret.key": "used-nowhere-else",
+        "delegation.token.expiry.time.ms": FOREVER_MS,
+        "delegation.token.max.lifetime.ms": FOREVER_MS,
+        "log.cleaner.delete.retention.ms": FOREVER_MS,
+        "log.cleaner.backoff.ms": 100,
+        "share.coordinator.state.topic.num.partitions": 1,
+        "share.coordinator.state.topic.replication.factor": 1,
+        "share.coordinator.state.topic.min.isr": 1,
+        "group.streams.initial.rebalance.delay.ms": 0,
+    }
+    for kind in ["consumer", "share", "streams"]:
+        SETTINGS |= {f"group.{kind}.session.timeout.ms": 3_600_000, f"group.{kind}.max.session.timeout.ms": 3_600_000}
 NODE = {
     "process.roles": "broker,controller",
     "node.id": 1,
@@ -81,7 +104,7 @@ def restart(compressed=False, encrypted=False, **more):
     if IS_TIERED:
         settings["rsm.config.compression.enabled"] = str(compressed).lower()
         settings["rsm.config.encryption.enabled"] = str(encrypted).lower()
-    save("server.properties", properties(settings).replace("{dir}", DIR))
+    save("server.properties", properties(settings).format(dir=DIR, port=PORT, controller_port=PORT + 1, sasl_port=PORT + 2))
     if not node:
         run(f"{RELEASE}/bin/kafka-storage.sh", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", f"{DIR}/server.properties")
     node = subprocess.Popen([f"{RELEASE}/bin/kafka-server-start.sh", f"{DIR}/server.properties"], stdout=subprocess.DEVNULL)
@@ -118,10 +141,97 @@ def read(topic, isolation):
     consumer.assign([TopicPartition(topic, 0, 0)])
     lines = []
     while not (record := consumer.poll(60)).error():
-        lines.append(f"{record.offset()} {record.timestamp()[1]} {record.key().decode()} {record.value().decode()}\n")
+        lines.append(f"{record.offset()} {record.timestamp()[1]} {record.key().decode()} {(record.value() or b'').decode()}\n")
     assert record.error().code() == KafkaError._PARTITION_EOF
     consumer.close()
     save(f"expected/{topic}.{isolation}", "".join(lines))
+
+
+def tool(line):
+    server = f"localhost:{PORT + 2 if '--command-config' in line else PORT}"
+    return subprocess.check_output([f"{RELEASE}/bin/ottla", *line.split(), "--bootstrap-server", server], cwd=DIR, text=True)
+
+
+def save_login(name, mechanism, options):
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": mechanism, "sasl.jaas.config": f"{SCRAM} {options};"}
+    save(f"{name}.properties", properties(login))
+
+
+def add_user(name, mechanism, topic):
+    tool(f"kafka-configs --alter --user {name} --add-config {mechanism}=[password={name}-password]")
+    tool(f"kafka-configs --alter --user {name} --add-config producer_byte_rate={1000 * len(name)}")
+    tool(f"kafka-acls --add --allow-principal User:{name} --operation Read --topic {topic} --resource-pattern-type prefixed")
+    tool(f"kafka-acls --add --deny-principal User:{name} --deny-host 10.0.0.1 --operation All --group readers")
+    save_login(name, mechanism, f'username="{name}" password="{name}-password"')
+
+
+def compact():
+    """Leaves gaps, tombstones and the remains of transactions in a log whose closed segments are all clean."""
+    create("cleaned", {"cleanup.policy": "compact", "internal.segment.bytes": "2048", "min.cleanable.dirty.ratio": "0"})
+    producer = Producer(CLIENT | {"transactional.id": "cleaned"})
+    producer.init_transactions(60)
+    for turn in range(40):
+        producer.begin_transaction()
+        producer.produce("cleaned", f"turn {turn}", f"unique-{turn}")
+        for key in range(5):
+            producer.produce("cleaned", None if turn > 20 and key == 0 else f"turn {turn} " * 4, f"key-{turn // 25}-{key}")
+        assert producer.flush(60) == 0
+        (producer.abort_transaction if turn % 3 == 2 else producer.commit_transaction)(60)
+    time.sleep(1)
+    active = int(os.path.basename(max(glob.glob(f"{DIR}/data/cleaned-0/*.log")))[:20])
+    checkpoint = f"{DIR}/data/cleaner-offset-checkpoint"
+    wait_for(lambda: os.path.exists(checkpoint) and f"cleaned 0 {active}\n" in open(checkpoint).read())
+
+
+def join_streams_group():
+    """Sends the first StreamsGroupHeartbeat of an application with one source topic, as librdkafka has no such client."""
+    text = lambda word: bytes([len(word) + 1]) + word.encode()
+    topology = b"\1" + bytes(4) + b"\2" + text("0") + b"\2" + text("plain") + b"\1" * 5 + bytes(2)
+    request = struct.pack(">hhihb", 88, 0, 1, 0, 0) + text("streams") + text("member") + bytes(10) + struct.pack(">i", 3_600_000)
+    request += topology + b"\1\1\1" + text("process") + b"\xff\1" + bytes(4)
+    with socket.create_connection(("localhost", PORT)) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        assert connection.recv(4096)[13:15] == bytes(2), "the streams member was rejected"
+
+
+def add_features():
+    """Adds what format 2 introduced, and saves what the tools print about it. The last user is newer than the metadata snapshot."""
+    add_user("alice", "SCRAM-SHA-256", "plain")
+    token = tool("kafka-delegation-tokens --create --max-life-time-period -1 --command-config alice.properties")
+    token_id, hmac = token.strip().splitlines()[-1].split()[:2]
+    save_login("token", "SCRAM-SHA-256", f'username="{token_id}" password="{hmac}" tokenauth="true"')
+    tool("kafka-configs --alter --group share --add-config share.auto.offset.reset=earliest")
+    snapshots = lambda: set(glob.glob(f"{DIR}/data/__cluster_metadata-0/*.checkpoint"))
+    before = snapshots()
+    restart(**{"metadata.log.max.record.bytes.between.snapshots": 1})
+    wait_for(lambda: snapshots() - before)
+    restart()
+    add_user("bob", "SCRAM-SHA-512", "c")
+    compact()
+    read("cleaned", "read_committed")
+    read("cleaned", "read_uncommitted")
+    tool("kafka-console-share-consumer --topic plain --group share --max-messages 30")
+    member = Consumer(CLIENT | {"group.id": "consumer", "group.protocol": "consumer", "enable.auto.commit": False})
+    member.subscribe(["plain"])
+    wait_for(lambda: member.poll(0.1) or member.assignment())
+    member.commit(offsets=[TopicPartition("plain", 0, 45)], asynchronous=False)
+    join_streams_group()
+    time.sleep(2)
+    lines = [
+        "kafka-acls --list",
+        "kafka-configs --describe --entity-type users",
+        "kafka-configs --describe --group share",
+        *(f"kafka-get-offsets --command-config {name}.properties" for name in ["alice", "bob", "token"]),
+        "kafka-groups --list",
+        "kafka-consumer-groups --describe --group consumer",
+        "kafka-consumer-groups --describe --group consumer --members --verbose",
+        "kafka-share-groups --describe --group share",
+        "kafka-streams-groups --describe --group streams --members --verbose",
+    ]
+    save("commands.txt", "".join(f"$ {line}\n{tool(line)}" for line in lines))
+    run(f"{RELEASE}/bin/libraries", DIR, f"127.0.0.1:{PORT + 3}")
+    # The member is still in its group at the kill.
+    node.kill()
 
 
 def write():
@@ -154,6 +264,8 @@ def write():
     if IS_TIERED:
         run(f"{RELEASE}/bin/ottla", "topic", "set", "interrupted", "remote.storage.enable=true", "-b", f"localhost:{PORT}")
         wait_for(lambda: glob.glob(f"{DIR}/store/interrupted-*/0/*.log"))
+    if IS_FULL:
+        add_features()
 
 
 try:
@@ -165,6 +277,6 @@ finally:
 assert not glob.glob(f"{DIR}/store/interrupted-*/0/*.rsm-manifest"), "the upload was not interrupted"
 os.remove(f"{DIR}/server.properties")
 save("settings.properties", properties(SETTINGS))
-with tarfile.open(f"{os.path.dirname(os.path.abspath(__file__))}/format-{FORMAT}.tar.gz", "w:gz") as archive:
+with tarfile.open(f"{os.path.dirname(os.path.abspath(__file__))}/format-{FORMAT}.tar.gz", "x:gz") as archive:
     for name in sorted(os.listdir(DIR)):
         archive.add(f"{DIR}/{name}", name, filter=lambda entry: entry.replace(uid=0, gid=0, uname="", gname="", deep=False))

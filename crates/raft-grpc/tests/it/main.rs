@@ -7,4 +7,5 @@ mod digest;
 mod failures;
 mod generated;
 mod members;
+mod released;
 mod services;

@@ -1,5 +1,6 @@
 //! `released`: the data that each release stored opens whole. `released/README.md` describes the archives.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
@@ -9,10 +10,10 @@ use super::{LIMIT, contents, run_ok};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::rig::wait_for;
 use crate::process;
-use crate::server::{System, binary};
+use crate::server::{System, binary, free_ports};
 use crate::tally::Tally;
 
-const FORMATS: [u32; 3] = [1, 2, 3];
+const FORMATS: [&str; 4] = ["1", "2", "2-full", "3"];
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     for format in FORMATS {
@@ -23,7 +24,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-fn open(format: u32) -> Result<()> {
+fn open(format: &str) -> Result<()> {
     let mut nodes =
         Nodes::make(System::Ottla, &format!("released-{format}"), Shape::Combined(1), Voters::Static)?;
     let data = nodes.node(1).data();
@@ -31,8 +32,16 @@ fn open(format: u32) -> Result<()> {
     fs::remove_dir_all(&data)?;
     let archive = process::root().join(format!("crates/system-tests/released/format-{format}.tar.gz"));
     run_ok(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir))?;
-    let settings =
-        fs::read_to_string(dir.join("settings.properties"))?.replace("{dir}", &dir.display().to_string());
+    let (node, [.., sasl_port]) = (nodes.node(1), free_ports::<3>()?);
+    let settings = fs::read_to_string(dir.join("settings.properties"))?
+        .replace("{dir}", &dir.display().to_string())
+        .replace("{port}", &node.port.context("no broker")?.to_string())
+        .replace("{controller_port}", &node.controller_port.context("no controller")?.to_string())
+        .replace("{sasl_port}", &sasl_port.to_string());
+    let transcript = match format {
+        "2-full" => fs::read_to_string(dir.join("commands.txt"))?,
+        _ => String::new(),
+    };
     nodes.configure(1, &settings.lines().filter_map(|line| line.split_once('=')).collect::<Vec<_>>())?;
     let mut objects: Vec<_> =
         contents(&dir.join("store")).into_iter().filter(|(path, _)| path.is_file()).collect();
@@ -54,6 +63,12 @@ fn open(format: u32) -> Result<()> {
             let mut consume = ottla(&format!("consume -e -q -t {topic} -X isolation.level={isolation} -f"));
             let read = run_ok(consume.arg("%o %T %k %s\\n"))?;
             ensure!(read.as_bytes() == records, "{topic} has other records with {isolation}");
+        }
+        for (line, expected) in transcript.split("$ ").filter_map(|entry| entry.split_once('\n')) {
+            let is_sasl = line.contains("--command-config");
+            let server = if is_sasl { format!("localhost:{sasl_port}") } else { bootstrap.clone() };
+            let output = run_ok(ottla(line).args(["--bootstrap-server", &server]).current_dir(dir))?;
+            ensure!(rows(&output) == rows(expected), "`{line}` prints:\n{output}\ninstead of:\n{expected}");
         }
         Ok(())
     };
@@ -86,4 +101,9 @@ fn open(format: u32) -> Result<()> {
     ensure!(produced.status.success(), "{}", produced.tail());
     ensure!(run_ok(&mut ottla("consume -e -q -t plain -o -1"))? == "new\n", "the new record is not the last");
     nodes.no_panic()
+}
+
+/// Returns the lines of a tool's output, without their order and spacing.
+fn rows(text: &str) -> BTreeSet<Vec<&str>> {
+    text.lines().map(|line| line.split_whitespace().collect()).collect()
 }
