@@ -22,6 +22,7 @@ mod peers;
 mod ports;
 mod programs;
 mod registry;
+mod releases;
 mod results;
 mod retry;
 mod server;

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -50,6 +51,8 @@ pub struct Nodes {
     pub environment: Vec<(&'static str, String)>,
     /// The release that Apache Kafka nodes run instead of the reference release.
     pub jars: Option<Jars>,
+    /// The binary that Ottla nodes start from now on, instead of the one under test.
+    pub binary: Option<PathBuf>,
     pub all: Vec<Node>,
 }
 
@@ -161,6 +164,7 @@ impl Nodes {
             release,
             environment: Vec::new(),
             jars: None,
+            binary: None,
             all,
         };
         for node in &nodes.all {
@@ -275,11 +279,17 @@ impl Nodes {
 
     pub fn start(&mut self, id: i32) -> Result<()> {
         let (heap, environment, jars) = (self.heap, self.environment.clone(), self.jars.clone());
+        let binary = self.binary.clone();
         let node = self.at(id);
         ensure!(node.process.is_none(), "node {id} is already running");
-        let mut command = match jars.filter(|_| node.system == System::Apache) {
-            Some(jars) => peers::server(&jars, heap),
-            None => node.system.server(heap)?,
+        let mut command = match (node.system, jars, binary) {
+            (System::Apache, Some(jars), _) => peers::server(&jars, heap),
+            (System::Ottla, _, Some(binary)) => {
+                let mut command = Command::new(binary);
+                command.arg("kafka-server-start");
+                command
+            }
+            _ => node.system.server(heap)?,
         };
         command.arg(node.file()).current_dir(&node.dir).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
         command.envs(environment);

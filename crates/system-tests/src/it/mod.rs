@@ -50,6 +50,7 @@ mod tier_repair;
 mod tier_tools;
 mod tiered;
 mod transcript;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -171,6 +172,7 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("disaster-security", disaster::security::run, disaster::KAFKA_NEEDS),
     group("disaster-accidents", disaster::accidents::run, disaster::NEEDS),
     group("disaster-store", disaster::store::run, &[]),
+    group("upgrade", upgrade::run, upgrade::NEEDS),
     group("seeds", seeds::run, seeds::NEEDS),
 ];
 
@@ -259,6 +261,7 @@ const SETS: &[(&str, &[&str])] = &[
             "cluster-standalone",
             "cluster-coordinator",
             "cluster-tools",
+            "upgrade",
         ],
     ),
     ("deployment", &["packages", "monitoring", "chart", "images", "kubernetes"]),

@@ -71,12 +71,12 @@ pub(super) struct HttpResponse {
 }
 
 impl HttpResponse {
-    fn ok(self) -> Result<HttpResponse> {
+    pub(super) fn ok(self) -> Result<HttpResponse> {
         ensure!(self.status == 200, "{}: {}", self.status, self.body);
         Ok(self)
     }
 
-    fn json(self) -> Result<Value> {
+    pub(super) fn json(self) -> Result<Value> {
         let answer = self.ok()?;
         ensure!(answer.head.contains("content-type: application/json"), "{}", answer.head);
         serde_json::from_str(&answer.body).with_context(|| answer.body.clone())

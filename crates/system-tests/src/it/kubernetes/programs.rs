@@ -8,13 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::it::images;
-use crate::{install, process};
+use crate::{install, process, releases};
 
 const TIMEOUT: Duration = Duration::from_secs(3600);
 /// The release that the cluster is upgraded from.
-const PREVIOUS: &str = "14cc7824040ebd6192cffd5e020c0e1d021d11f4";
+const PREVIOUS: &str = releases::FORMAT_2;
 /// The release whose chart is upgraded to this one.
-const RELEASED_CHART: &str = "136d9fea";
+const RELEASED_CHART: &str = releases::FORMAT_3;
 const CONDA_PACKAGES: &str =
     "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm=4 etcd";
 /// These are only unpacked, because installing containerd would start it on the host.
@@ -70,10 +70,8 @@ fn install_from_conda(prefix: &Path, packages: &str) -> Result<()> {
 
 /// Writes a tar archive with the released chart in `released/`.
 pub fn released_chart(archive: &Path) -> Result<()> {
-    let mut git = Command::new("git");
-    git.args(["archive", "--prefix=released/", "--output"]).arg(archive).current_dir(process::root());
-    run(git.arg(format!("{RELEASED_CHART}:packaging/helm/ottla")))
-        .with_context(|| format!("this checkout lacks commit {RELEASED_CHART}; next: git fetch --unshallow"))
+    let (output, chart) = (archive.to_string_lossy(), format!("{RELEASED_CHART}:packaging/helm/ottla"));
+    releases::git(RELEASED_CHART, &["archive", "--prefix=released/", "--output", &output, &chart]).map(drop)
 }
 
 /// Returns the archive of `localhost/pause:test`, which holds the namespaces of each pod.
@@ -93,34 +91,12 @@ pub fn pause_image(tools: &Path) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// Returns the source of the previous release, with its binary in `target/debug`.
-fn previous_build() -> Result<PathBuf> {
-    let dir = process::target().join("peers/ottla-14cc782");
-    let source = dir.join("source");
-    install::once(&dir, PREVIOUS, || {
-        eprintln!("building Ottla at commit {PREVIOUS}");
-        let archive = dir.join("source.tar");
-        let mut git = Command::new("git");
-        run(git
-            .args(["archive", "--prefix=source/", "--output"])
-            .arg(&archive)
-            .arg(PREVIOUS)
-            .current_dir(process::root()))
-        .with_context(|| format!("this checkout lacks commit {PREVIOUS}; next: git fetch --unshallow"))?;
-        run(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(&dir))?;
-        let mut cargo = process::cargo();
-        cargo.args(["build", "--locked", "--package", "ottla-server", "--bin", "ottla"]).current_dir(&source);
-        run(cargo.env("CARGO_TARGET_DIR", source.join("target")).env("CARGO_PROFILE_DEV_DEBUG", "false"))
-    })?;
-    Ok(source)
-}
-
 /// Returns the archive of `localhost/ottla:previous`, built from that release's own Dockerfile.
 pub fn previous_image() -> Result<PathBuf> {
     let dir = process::target().join("peers/ottla-14cc782-image");
     let archive = dir.join("previous.tar");
     install::once(&dir, PREVIOUS, || {
-        let (source, tree) = (previous_build()?, dir.join("context/ottla"));
+        let (source, tree) = (releases::source(PREVIOUS)?, dir.join("context/ottla"));
         fs::create_dir_all(&tree)?;
         for part in ["bin", "config", "packaging/container"] {
             copy(&source.join(part), &tree)?;

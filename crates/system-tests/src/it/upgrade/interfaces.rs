@@ -1,0 +1,191 @@
+//! The names that scripts and dashboards use: commands, flags, configuration keys, metrics, routes and JSON fields. The stage
+//! `promise` checks the Rust APIs.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::{PREVIOUS, format, tool};
+use crate::cluster::nodes::Nodes;
+use crate::cluster::rig::client::Client;
+use crate::cluster::rig::wait_for;
+use crate::disaster::lab::Lab;
+use crate::disaster::log::{Isolation, Log};
+use crate::disaster::workload;
+use crate::it::{ops, run_command, run_ok};
+use crate::releases::{self, FORMAT_1, FORMAT_2, FORMAT_3};
+use crate::server::{binary, free_ports};
+use crate::tally::Tally;
+
+type Names = BTreeSet<String>;
+
+const ROUTES: &str = "overview node topics topics/letters topics/letters/configs topics/letters/messages \
+                      groups groups/readers nodes/1/configs";
+const COMMANDS: [&str; 7] = [
+    "status",
+    "health",
+    "topic list",
+    "topic describe letters",
+    "group list",
+    "group describe readers",
+    "rebalance --plan",
+];
+
+pub fn run(tally: &mut Tally) {
+    tally.check("every configuration key of the three releases exists", keys);
+    for (release, commit) in [("14cc782", FORMAT_2), ("136d9fea", FORMAT_3)] {
+        tally.check(&format!("every command and flag of {release} exists"), || {
+            all_kept(&flags(&releases::binary(commit)?)?, &flags(&binary())?)
+        });
+        tally.check(&format!("every metric, route and JSON field of {release} exists"), || {
+            Lab::new(&format!("upgrade/names-{release}"))?.run(|lab| node(lab, commit))
+        });
+    }
+}
+
+pub fn all_kept(before: &Names, now: &Names) -> Result<()> {
+    ensure!(before.len() > 100, "only these names of the release were found: {before:?}");
+    let missing: Vec<&str> = before.difference(now).map(String::as_str).collect();
+    ensure!(missing.is_empty(), "{} of {} are missing:\n{}", missing.len(), before.len(), missing.join("\n"));
+    Ok(())
+}
+
+/// Each release generated its configuration reference from its table of keys.
+fn keys() -> Result<()> {
+    let mut keys = Names::new();
+    for commit in [FORMAT_1, FORMAT_2, FORMAT_3] {
+        let page = releases::git(commit, &["show", &format!("{commit}:docs/CONFIGURATION.md")])?;
+        keys.extend(
+            page.lines().filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` |")?.0.into())),
+        );
+    }
+    let is_known = |key: &&String| {
+        run_command(Command::new(binary()).args(["config", "explain", key]))
+            .is_ok_and(|it| it.status.success())
+    };
+    ensure!(!is_known(&&"no.such.key".to_owned()), "`ottla config explain` accepts any key");
+    all_kept(&keys, &keys.iter().filter(is_known).cloned().collect())
+}
+
+/// Returns each command and flag with the words before it. The completion script is generated from every `--help`.
+fn flags(program: &Path) -> Result<Names> {
+    let mut names = Names::new();
+    for line in run_ok(Command::new(program).args(["completion", "fish"]))?.lines() {
+        let Some(line) = line.strip_prefix("complete ").and_then(|line| line.split(" -d ").next()) else {
+            continue;
+        };
+        let words: Vec<&str> = line.split([' ', '\'', ';']).filter(|word| !word.is_empty()).collect();
+        let mut command = String::new();
+        for (at, pair) in words.windows(2).enumerate() {
+            match pair[0] {
+                "-c" => command = pair[1].to_owned(),
+                "__fish_seen_subcommand_from" if words[at - 1] != "not" => {
+                    command += &format!(" {}", pair[1])
+                }
+                "-l" => _ = names.insert(format!("{command} --{}", pair[1])),
+                "-s" | "-o" => _ = names.insert(format!("{command} -{}", pair[1])),
+                "-a" if !pair[1].starts_with('(') => _ = names.insert(format!("{command} {}", pair[1])),
+                _ => {}
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the name of each metric of these nodes, alone and with each of its labels.
+pub fn metrics(ports: &[u16]) -> Result<Names> {
+    let mut names = Names::new();
+    for port in ports {
+        for line in ops::get(*port, "/metrics")?.ok()?.body.lines().filter(|line| !line.starts_with('#')) {
+            let (name, rest) = line.split_once(['{', ' ']).context("a sample without a value")?;
+            let labels = rest.split("\",").filter_map(|label| label.split_once("=\""));
+            names.extend(labels.map(|(label, _)| format!("{name}{{{label}}}")).chain([name.to_owned()]));
+        }
+    }
+    Ok(names)
+}
+
+/// Fails if a node has found data that it cannot account for.
+pub fn no_alarm(ports: &[u16]) -> Result<()> {
+    for port in ports {
+        let text = ops::get(*port, "/metrics")?.ok()?.body;
+        for name in ["ottla_data_alarms", "ottla_tier_alarms"] {
+            let samples: Vec<&str> = text.lines().filter(|line| line.starts_with(name)).collect();
+            ensure!(
+                !samples.is_empty() && samples.iter().all(|it| it.ends_with(" 0")),
+                "{name}: {samples:?}"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Runs the release and this checkout in turn on one node, with each spelling of the metrics.
+fn node(lab: &Lab, commit: &str) -> Result<()> {
+    let (old, new) = (releases::binary(commit)?, binary());
+    let [.., port] = free_ports::<3>()?;
+    let spellings = ["strimzi", "confluent", "strimzi-reporter"];
+    for spelling in &spellings[..if commit == PREVIOUS { 3 } else { 1 }] {
+        let listener = format!("127.0.0.1:{port}");
+        let settings = [("ottla.ops.listener", listener.as_str()), ("ottla.metrics.names", spelling)];
+        let mut nodes = format(lab, &old, 1, &settings)?;
+        nodes.start_and_wait()?;
+        workload::create_topic(&nodes, "letters", 1, &[])?;
+        let before = wait_for("the release's node", || names_of(&nodes, port, &old, commit))?;
+        nodes.stop(1)?;
+        nodes.binary = None;
+        nodes.start_and_wait()?;
+        wait_for(spelling, || all_kept(&before, &names_of(&nodes, port, &new, commit)?))?;
+    }
+    Ok(())
+}
+
+/// Uses a node, and returns the names in its metrics, in its API and in the JSON output of `program`.
+fn names_of(nodes: &Nodes, port: u16, program: &Path, commit: &str) -> Result<Names> {
+    workload::append(nodes, "letters", 0, &workload::batch_of("letter"))?;
+    Log::read(nodes, "letters", 0, Isolation::Committed)?;
+    let mut client = Client::connect(nodes.ports()[0])?;
+    client.find_coordinator("readers")?;
+    client.commit("readers", "letters", 1)?;
+    let mut names = Names::new();
+    for route in ROUTES.split(' ') {
+        add_fields(route, &ops::get(port, &format!("/api/{route}"))?.json()?, false, &mut names);
+    }
+    for line in COMMANDS {
+        let output = tool(program, &nodes.bootstrap(), &format!("{line} -o json"))?;
+        add_fields(&format!("ottla {line}"), &serde_json::from_str(&output)?, false, &mut names);
+    }
+    if commit != FORMAT_2 {
+        let description = ops::get(port, "/api/openapi.json")?.json()?;
+        for part in ["paths", "components"] {
+            add_fields(part, &description[part], true, &mut names);
+        }
+    }
+    names.extend(metrics(&[port])?);
+    Ok(names)
+}
+
+/// Adds the path of every field. In a schema, the types, variants and required fields count too, but its prose does not.
+fn add_fields(path: &str, value: &Value, is_schema: bool, names: &mut Names) {
+    names.insert(path.to_owned());
+    match value {
+        Value::Object(fields) => {
+            for (key, field) in fields {
+                if !(is_schema && field.is_string() && ["description", "summary"].contains(&key.as_str())) {
+                    add_fields(&format!("{path}.{key}"), field, is_schema, names);
+                }
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                let parameter = item["name"].as_str().filter(|_| is_schema).unwrap_or_default();
+                add_fields(&format!("{path}[{parameter}]"), item, is_schema, names);
+            }
+        }
+        _ if is_schema => _ = names.insert(format!("{path}={value}")),
+        _ => {}
+    }
+}
