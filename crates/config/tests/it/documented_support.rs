@@ -12,7 +12,7 @@ use crate::keys_doc;
 ///
 /// Before adding one, check that the value is read from the current configuration on each use, or is passed on by
 /// `reconfigure_broker` in the broker's metadata publisher.
-const RELOADED: [&str; 31] = [
+const RELOADED: [&str; 32] = [
     "cordoned.log.dirs",
     "errors.deadletterqueue.",
     "follower.fetch.last.tiered.offset.enable",
@@ -44,6 +44,7 @@ const RELOADED: [&str; 31] = [
     "ssl.",
     "transaction.partition.verification.enable",
     "unclean.leader.election.enable",
+    "ottla.schema.registry.checkpoint",
 ];
 
 /// Keys whose names the code builds from parts: a prefix of the keys, and a string in the code that builds them.
