@@ -31,6 +31,8 @@ use crate::node::Node;
 
 /// The hang guard.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// The registry's topic violates this, but is exempt under the name that the active controller has for it.
+const POLICY: &str = "ottla.policy.partitions.min=2";
 
 struct Anyone;
 
@@ -54,7 +56,7 @@ impl Drop for Cluster {
 }
 
 fn start(count: usize) -> Cluster {
-    start_with(&vec![""; count])
+    start_with(&vec![POLICY; count])
 }
 
 /// Starts a node for each text of further settings.
@@ -79,7 +81,7 @@ fn start_with(settings: &[&str]) -> Cluster {
                  listeners=PLAINTEXT://{},CONTROLLER://{}\nlog.dirs={}\noffsets.topic.replication.factor={count}\n\
                  offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n\
                  broker.session.timeout.ms=4000\nbroker.heartbeat.interval.ms=500\n\
-                 ottla.schema.registry.compatibility.level=NONE\nottla.policy.partitions.min=2\n{}",
+                 ottla.schema.registry.compatibility.level=NONE\n{}",
                 voters.join(","),
                 address(id, 0),
                 address(id, 1),
@@ -293,6 +295,12 @@ fn garbage_under_the_key_of_a_schema_is_repaired_without_a_request() {
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     until("a tombstone and the schema follow", || cluster.store(0).copy.read().position.offset == 4);
     assert!(cluster.store(0).copy.read().registry.repair().records.is_empty());
+}
+
+#[test]
+fn a_topic_of_another_name_is_exempt_from_policies_too() {
+    let cluster = start_with(&[&format!("{POLICY}\nottla.schema.registry.topic=schemas")]);
+    assert_eq!(cluster.register(0, "s", &schema("A")), 1);
 }
 
 #[test]

@@ -149,9 +149,10 @@ pub(super) async fn create(store: &SchemaStore, brokers: &Arc<Brokers>) -> Resul
             "start more brokers, or lower offsets.topic.replication.factor"
         }
         Some(ErrorCode::InvalidTopicException) => "set ottla.schema.registry.topic to another name",
-        Some(ErrorCode::PolicyViolation | ErrorCode::InvalidConfig) => {
-            "create it with one partition and cleanup.policy=compact"
+        Some(ErrorCode::PolicyViolation) => {
+            "exempt it from the policy: on Ottla, give every controller this broker's ottla.schema.registry.topic"
         }
+        Some(ErrorCode::InvalidConfig) => "create it with one partition and cleanup.policy=compact",
         _ => return Err(Reply::Failed(failed)),
     };
     Err(refused(Failure::STORE, format!("{failed}; {remedy}")))
