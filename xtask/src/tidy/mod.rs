@@ -5,6 +5,7 @@ mod files;
 mod layers;
 mod leaks;
 mod modules;
+mod results;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -42,6 +43,7 @@ pub fn run() -> Result<()> {
     findings.extend(files::check(&sources));
     findings.extend(modules::check(&sources));
     findings.extend(leaks::check(&sources));
+    findings.extend(results::check(&sources));
     for finding in &findings {
         println!("{}: {}", finding.place, finding.message);
     }
