@@ -29,7 +29,7 @@ pub use definition::{Definition, ReleaseOptions};
 pub use failback::{Failback, FailbackPlan, FailbackTopic, Tail};
 pub use plan::{FailoverPlan, ReleasedTopic};
 pub use promote::{Fence, Promotion};
-pub use source_config::ALLOWED_LOCATIONS;
+pub use source_config::{ALLOWED_LOCATIONS, shown_setting};
 
 use crate::capture::TopicFilter;
 use crate::error::{check, only};

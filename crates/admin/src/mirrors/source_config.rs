@@ -13,6 +13,11 @@ const MAX_BYTES: usize = i16::MAX as usize;
 /// The endings of the keys and JAAS options that name a file or a server.
 const LOCATIONS: [&str; 6] = [".location", ".file", ".url", ".uri", "keyTab", "ticketCache"];
 
+/// Returns the value of a stored setting for a tool that prints the metadata log. A source's properties are hidden.
+pub fn shown_setting<'a>(key: &str, value: &'a str) -> &'a str {
+    if key == super::keys::SOURCE_CONFIG { "[hidden]" } else { value }
+}
+
 /// Returns the properties as the value of `ottla.mirror.source.config`, or `None` if there are none. Their providers must be
 /// resolved already.
 pub(super) fn encode(properties: &Properties) -> Result<Option<String>> {

@@ -1,5 +1,6 @@
 //! Decoders for keys and values: text, numbers, internal topic records and metadata records.
 
+use ottla_admin::mirrors::shown_setting;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::Stop;
 use ottla_records::Record;
@@ -106,7 +107,7 @@ impl Decoders {
             Decoders::Metadata => {
                 let shown = record_json::decode_metadata(record.value.unwrap_or_default()).map_or_else(
                     |why| format!("Error at {}, skipping. {why}", record.offset),
-                    |j| j.to_string(),
+                    |record| without_credentials(record).to_string(),
                 );
                 (None, text(shown))
             }
@@ -130,6 +131,17 @@ impl Decoders {
             }
         })
     }
+}
+
+/// Hides a mirror's credentials in a ConfigRecord, because dumps are attached to support requests.
+fn without_credentials(mut record: Json) -> Json {
+    if let Some(data) = record.get_mut("data")
+        && let Some(Json::Text(key)) = data.get("name").cloned()
+        && let Some(Json::Text(value)) = data.get_mut("value")
+    {
+        *value = shown_setting(&key, value).to_owned();
+    }
+    record
 }
 
 fn coordinated(family: Family, key: &[u8], record: &Record<'_>) -> Shown {

@@ -241,14 +241,18 @@ pub fn fail_back(lab: &Lab, former: &Nodes, primary: &Nodes, workload: Workload)
     wait_for_mirror(lab, former)?;
     ensure_read_only(former, TRANSFERS)?;
     ensure!(kept.metadata()?.nlink() > 0, "the failback has copied {AUDIT} from its start");
+    promote(lab, primary, former, workload)
+}
 
-    lab.succeeds(&format!("mirror promote {MIRROR} {} --yes", at(former)))?;
+/// Promotes `destination` while the clients run on `primary`, and returns its state at the release.
+pub fn promote(lab: &Lab, primary: &Nodes, destination: &Nodes, workload: Workload) -> Result<Snapshot> {
+    lab.succeeds(&format!("mirror promote {MIRROR} {} --yes", at(destination)))?;
     // The clients are still running, and must not get another commit.
-    let (copy, source) = (Snapshot::of_copy(former)?, Snapshot::of_source(primary)?);
+    let (copy, source) = (Snapshot::of_copy(destination)?, Snapshot::of_source(primary)?);
     TOPICS.iter().try_for_each(|(topic, _)| ensure_read_only(primary, topic))?;
     let acknowledged = workload.acknowledged();
     drop(workload);
     check::nothing_lost(&source, &copy).context("after the promotion")?;
-    verify(&source, former, &copy, &acknowledged).context("after the promotion")?;
+    verify(&source, destination, &copy, &acknowledged).context("after the promotion")?;
     Ok(copy)
 }

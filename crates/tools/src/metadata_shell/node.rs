@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_admin::mirrors::shown_setting;
 use ottla_cli::runtime::KAFKA_VERSION;
 use ottla_metadata::image::{ConfigResource, Image, QuotaEntity, Topic};
 use ottla_records::uuid_text;
@@ -147,7 +148,9 @@ impl Node {
                 image.configs.of(&resource)?;
                 Node::ConfigsOf(resource)
             }
-            (Node::ConfigsOf(resource), key) => Node::File(image.configs.get(resource, key)?.to_owned()),
+            (Node::ConfigsOf(resource), key) => {
+                Node::File(shown_setting(key, image.configs.get(resource, key)?).to_owned())
+            }
             (Node::Quotas, name) => {
                 let found =
                     image.quotas.keys().find(|entity| !name.is_empty() && entity_name(entity) == name);

@@ -17,7 +17,9 @@ use crate::disaster::workload::{self, PROBES, TOPICS, Workload};
 use crate::server::{SCRAM, System, free_ports};
 use crate::tally::Tally;
 
-const STORE_PASSWORD: &str = "store-secret";
+pub(super) const STORE_PASSWORD: &str = "store-secret";
+pub(super) const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 const READ: &str = "--operation Read --operation Describe";
 /// Each user with the options of `kafka-acls` for its ACLs. `TOPICS` stands for those of the workload.
 const USERS: [(&str, &[&str]); 4] = [
@@ -69,6 +71,19 @@ fn password(user: &str) -> String {
     format!("{user}-password-0451")
 }
 
+/// Adds the listener `SECURE` to a cluster of one node that has not started, and returns its address.
+pub(super) fn add_listener(nodes: &mut Nodes, protocol: &str) -> Result<String> {
+    let (plain, controller) =
+        nodes.node(1).port.zip(nodes.node(1).controller_port).context("a combined node")?;
+    let port = free_ports::<3>()?.into_iter().find(|port| ![plain, controller].contains(port));
+    let address = format!("localhost:{}", port.context("a third port")?);
+    let listeners =
+        format!("PLAINTEXT://localhost:{plain},CONTROLLER://localhost:{controller},SECURE://{address}");
+    let protocols = format!("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:{protocol}");
+    nodes.configure(1, &[("listeners", &listeners), ("listener.security.protocol.map", &protocols)])?;
+    Ok(address)
+}
+
 /// A node with a SASL_SSL listener.
 struct Secured {
     nodes: Nodes,
@@ -80,22 +95,15 @@ impl Secured {
     fn start(lab: &Lab, name: &str, users: &[&str]) -> Result<Secured> {
         let keys = lab.dir.join("server.p12").display().to_string();
         let settings = [
-            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURE:SASL_SSL"),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
             ("listener.name.secure.scram-sha-512.sasl.jaas.config", &format!("{SCRAM};")),
             ("ssl.keystore.location", &keys),
             ("ssl.keystore.password", STORE_PASSWORD),
-            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            AUTHORIZER,
             ("super.users", "User:ANONYMOUS"),
         ];
         let mut nodes = lab.format(name, Software::Ottla, 1, &settings)?;
-        let (plain, controller) =
-            nodes.node(1).port.zip(nodes.node(1).controller_port).context("a combined node")?;
-        let port = free_ports::<3>()?.into_iter().find(|port| ![plain, controller].contains(port));
-        let address = format!("localhost:{}", port.context("a third port")?);
-        let listeners =
-            format!("PLAINTEXT://localhost:{plain},CONTROLLER://localhost:{controller},SECURE://{address}");
-        nodes.configure(1, &[("listeners", &listeners)])?;
+        let address = add_listener(&mut nodes, "SASL_SSL")?;
         nodes.start_and_wait()?;
 
         let secured = Secured { nodes, address };
@@ -200,8 +208,29 @@ fn mirror(lab: &Lab) -> Result<()> {
     }
     let records = lab.succeeds(&format!("consume -t {topic} -o beginning -e -b {}", nodes.bootstrap()))?;
     ensure!(records.contains(PROBES), "the records of {topic} do not name the mirror's topics");
+    print_metadata_log(lab, nodes, &topic)?;
     let released = drill::fail_over(lab, &mut source.nodes, nodes, workload)?;
     drill::continue_on(lab, nodes, &released)
+}
+
+/// Runs the tools that read the metadata log on a copy of it, because the node holds its directory's lock.
+fn print_metadata_log(lab: &Lab, nodes: &Nodes, topic: &str) -> Result<()> {
+    const SEGMENT: &str = "00000000000000000000.log";
+    fs::create_dir(lab.dir.join("metadata"))?;
+    let copy = format!("metadata/{SEGMENT}");
+    fs::copy(nodes.node(1).data().join("__cluster_metadata-0").join(SEGMENT), lab.dir.join(&copy))?;
+    for line in [
+        format!("kafka-dump-log --cluster-metadata-decoder --files {copy}"),
+        format!(
+            "kafka-metadata-shell --snapshot {copy} cat /image/configs/TOPIC:{topic}/ottla.mirror.source.config"
+        ),
+    ] {
+        ensure!(
+            lab.succeeds(&line)?.contains("[hidden]"),
+            "`ottla {line}` does not hide the source's properties"
+        );
+    }
+    Ok(())
 }
 
 fn hidden(lab: &Lab) -> Result<()> {
