@@ -153,9 +153,14 @@ impl Protocol {
         context.now_ms = now_ms;
         match event {
             Event::Metadata(topic) => {
+                // A failback may delete an imported topic and copy it again. In between, no write must create an empty one.
+                let awaited = context.topic.clone().filter(|it| it.is_imported && tail.has_seen_records);
+                let topic = topic.or(awaited.map(|it| Topic { leader: -1, ..it }));
                 let id = |topic: &Option<Topic>| topic.as_ref().map(|topic| topic.id);
                 if context.topic.is_some() && id(&context.topic) != id(&topic) {
-                    if tail.has_seen_records || writer.has_committed() {
+                    if context.is_imported() && topic.as_ref().is_some_and(|it| it.is_imported) {
+                        tail.is_replaced = true;
+                    } else if tail.has_seen_records || writer.has_committed() {
                         context.halt(&format!("the topic {} was deleted", context.name));
                     }
                     tail.forget_topic();

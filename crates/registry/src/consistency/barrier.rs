@@ -209,6 +209,9 @@ impl Barriers {
     fn timeout_message(&self, context: &Context, tail: &Tail) -> String {
         let cause = match tail.cause.as_ref().or(self.cause.as_ref()) {
             _ if !context.has_metadata => "this broker has not joined the cluster yet",
+            _ if context.is_imported() && context.leader().is_none() => {
+                "the partition has no leader, or the topic was deleted during its import; restart this node if it is gone for good"
+            }
             _ if context.topic.is_some() && context.leader().is_none() => "the partition has no leader",
             Some(cause) => cause,
             None if tail.is_loaded => "too few of its replicas have responded",

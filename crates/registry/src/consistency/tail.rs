@@ -38,6 +38,8 @@ pub(super) struct Tail {
     pub(super) has_records: bool,
     /// Whether a failover or a failback may remove records that the copy has.
     pub(super) is_provisional: bool,
+    /// Whether the copy is of an earlier topic, and must be emptied.
+    pub(super) is_replaced: bool,
     step: Step,
     /// The route and the time before which it is not tried again.
     backoff: Option<(Route, i64)>,
@@ -71,10 +73,14 @@ impl Tail {
     pub(super) fn poll(&mut self, context: &mut Context) {
         let leader = context.leader();
         if let Step::Fetching { call, route, .. } = self.step
-            && Some(route) != leader
+            && (Some(route) != leader || self.is_replaced)
         {
             context.effects.push(Effect::Cancel(call));
             self.step = Step::Idle;
+        }
+        if matches!(self.step, Step::Idle) && std::mem::take(&mut self.is_replaced) {
+            info!("loading {} again: an import has replaced the topic", context.name);
+            self.reset(context, 0);
         }
         let (Step::Idle, Some(route)) = (self.step, leader) else { return };
         if self.backoff.is_none_or(|(failed, until_ms)| failed != route || context.is_due(until_ms)) {
@@ -87,7 +93,9 @@ impl Tail {
     pub(super) fn replied(&mut self, context: &mut Context, reply: Reply) -> Option<Failure> {
         let (name, offset) = (context.name.clone(), self.position.offset);
         let refusal = match (std::mem::take(&mut self.step), reply) {
-            (Step::Fetching { route, .. }, _) if Some(route) != context.leader() => return None,
+            (Step::Fetching { route, .. }, _) if Some(route) != context.leader() || self.is_replaced => {
+                return None;
+            }
             (Step::Fetching { route, sent_ms, .. }, Reply::Fetched { records, high_watermark }) => {
                 (self.verified, self.cause) = (Some((route, high_watermark)), None);
                 self.is_provisional &= context.is_imported();

@@ -446,3 +446,29 @@ fn an_imported_copy_is_not_written_or_served_stale_and_is_loaded_again_after_a_t
     node.reply(is_fetch, Reply::Diverged);
     node.assert_fails(Failure::STORE, "has lost committed records");
 }
+
+#[test]
+fn an_imported_topic_may_be_replaced_only_by_another_import() {
+    let new = |is_imported| Event::Metadata(Some(Topic { id: Uuid::from_u128(2), is_imported, ..topic() }));
+    let imported = || Node::loaded(Topic { is_imported: true, ..topic() });
+    let deleted = || {
+        let mut node = imported();
+        node.handle(Event::Metadata(None));
+        node.write(at(10), false);
+        node.assert_fails(Failure::NO_WRITER, "read-only");
+        node
+    };
+    for mut node in [imported(), deleted()] {
+        node.handle(new(true));
+        assert!(!node.protocol.is_loaded() && !node.has_call(is_fetch));
+        let empty = Reply::Applied { position: Position::START, first_batch: None };
+        node.reply(|call| *call == Call::Reset(Position::START), empty);
+        node.fetch(3, None);
+        node.pass(3);
+        assert!(node.protocol.is_loaded());
+    }
+    let mut node = deleted();
+    node.handle(new(false));
+    node.read(1, false);
+    node.assert_fails(Failure::STORE, "was deleted");
+}
