@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use ottla_records::Entry;
+use uuid::Uuid;
 
 use super::Tail;
 use super::logs::Log;
@@ -38,11 +39,19 @@ fn fingerprint(path: &Path) -> io::Result<(u64, u64)> {
     }
 }
 
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // A finished file has another name.
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
 impl Draft {
     fn create(dir: &Path) -> io::Result<Draft> {
         fs::create_dir_all(dir)?;
-        let path = dir.join("tail.partial");
-        Ok(Draft { file: File::create(&path)?, path, size: 0, hasher: DefaultHasher::new() })
+        // The failbacks of several mirrors may share the directory.
+        let path = dir.join(format!("{}.partial", Uuid::new_v4()));
+        Ok(Draft { file: File::create_new(&path)?, path, size: 0, hasher: DefaultHasher::new() })
     }
 
     fn write(&mut self, batches: &[u8]) -> io::Result<()> {
@@ -66,9 +75,7 @@ impl Draft {
             if !path.try_exists()? {
                 fs::create_dir_all(&parent)?;
                 fs::rename(&self.path, &path)?;
-            } else if fingerprint(&path)? == written {
-                fs::remove_file(&self.path)?;
-            } else {
+            } else if fingerprint(&path)? != written {
                 attempt += 1;
                 continue;
             }
@@ -84,7 +91,7 @@ impl Draft {
 /// Fails unless files can be written in `dir`, which it creates.
 pub(super) fn check_dir(dir: &Path) -> Result<()> {
     Draft::create(dir)
-        .and_then(|draft| fs::remove_file(draft.path))
+        .map(drop)
         .map_err(|why| Error::failed(format!("failed to write in {}: {why}", dir.display())))
 }
 
@@ -158,6 +165,17 @@ mod tests {
         assert_eq!(save(&["all the records"]), first);
         assert!(save(&["all"]).ends_with("t-0.2/00000000000000000007.log"));
         assert_eq!(fs::read(first).unwrap(), b"all the records");
-        assert!(!dir.path().join("tail.partial").exists());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "a draft is left");
+    }
+
+    #[test]
+    fn two_failbacks_can_share_a_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut drafts = ["a-0", "b-0"].map(|name| (name, Draft::create(dir.path()).unwrap()));
+        drafts.iter_mut().for_each(|(name, draft)| draft.write(name.as_bytes()).unwrap());
+        check_dir(dir.path()).unwrap();
+        for (name, draft) in drafts {
+            assert_eq!(fs::read_to_string(draft.finish(dir.path(), name, 0).unwrap()).unwrap(), name);
+        }
     }
 }
