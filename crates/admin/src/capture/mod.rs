@@ -35,6 +35,8 @@ use crate::{Error, Result};
 pub use filter::TopicFilter;
 use shared::Shared;
 use state::State;
+pub(crate) use surveyor::SCHEMAS_TOPIC;
+pub(crate) use watcher::{RETENTION_KEYS, copied_settings};
 
 /// The settings of a [`Capture`].
 #[derive(Debug, Clone)]

@@ -24,7 +24,7 @@ use crate::links::{Attempt, Brokers};
 const MIN_RETRY_MS: u64 = 20;
 const JITTER_MS: i64 = 80;
 const RETRY_PER_PARTITION: Duration = Duration::from_micros(50);
-const SCHEMAS_TOPIC: &str = "_schemas";
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
 
 struct Surveyor {
     shared: Arc<Shared>,

@@ -39,7 +39,7 @@ const OVERDUE: Duration = Duration::from_secs(15);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The settings that decide which records are kept. A copy needs them even if they are broker defaults.
-const RETENTION_KEYS: [&str; 6] = [
+pub(crate) const RETENTION_KEYS: [&str; 6] = [
     "cleanup.policy",
     "delete.retention.ms",
     "max.compaction.lag.ms",
@@ -128,7 +128,7 @@ fn layout(name: &str, topic: &mut MetadataResponseTopic) -> Attempt<Layout> {
 }
 
 /// Returns the settings that a copy of the topic needs.
-fn copied_settings(entries: Vec<ConfigEntry>) -> Configs {
+pub(crate) fn copied_settings(entries: Vec<ConfigEntry>) -> Configs {
     let mut configs = Configs::new();
     for entry in entries.into_iter().filter(|entry| !entry.is_sensitive && entry.name != STATE_KEY) {
         let Some(value) = entry.value else { continue };

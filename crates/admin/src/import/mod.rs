@@ -198,6 +198,14 @@ impl Destination {
         plan
     }
 
+    /// Like [`Destination::plan`], but inherits no default retention, because that may change while a mirror runs.
+    pub(crate) fn plan_mirrored(&self, topic: &SourceTopic) -> TopicPlan {
+        let mut plan = self.plan(topic);
+        let notes = std::mem::take(&mut plan.notes);
+        plan::keep_records(&mut plan, &BTreeMap::new());
+        TopicPlan { notes, ..plan }
+    }
+
     /// Creates the topics in the phase `Copying`, or gives those that `owner` is copying from the same source topic the plan's
     /// partitions and settings. Adds them to the importer. Any other existing topic is an error, and is not changed.
     ///

@@ -16,13 +16,14 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::definition::owner;
+use super::groups::{self, Group};
 use super::logs::{self, Log, epoch_ends, to_each};
-use super::plan::Topics;
+use super::plan::{Reports, Topics};
 use super::records::{Release, State};
-use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, groups, tail};
-use crate::capture::TopicFilter;
+use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, freeze, tail};
+use crate::capture::{SCHEMAS_TOPIC, TopicFilter};
 use crate::import::Destination;
-use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, all_ok};
+use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result};
 
 /// How long a step waits for the replicas.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,14 +38,18 @@ pub struct FailbackPlan {
     pub topics: Vec<FailbackTopic>,
     /// The groups whose offsets are lowered.
     pub groups: Vec<String>,
+    /// Those of them that return to the start of a partition, because the release has no offset for them there.
+    pub restarted_groups: Vec<String>,
     /// Those of them that have members at the old source, which prevents that.
     pub active_groups: Vec<String>,
+    /// Whether schemas are removed, whose IDs the new primary may give to others.
+    pub removes_schemas: bool,
     /// The files with the tails and heads, after the failback.
     pub saved: Vec<PathBuf>,
     #[serde(skip)]
     cuts: Offsets,
     #[serde(skip)]
-    lowered: Vec<(String, GroupType, Offsets)>,
+    lowered: Vec<Group>,
 }
 
 /// One topic of a [`FailbackPlan`].
@@ -295,7 +300,8 @@ impl Failback {
             note: Some(note),
             ..Default::default()
         }));
-        self.plan_groups(&mut plan).await?;
+        plan.removes_schemas = plan.topics.iter().any(|it| it.name == SCHEMAS_TOPIC && !it.tails.is_empty());
+        self.plan_groups(&mut plan, &leaders).await?;
         Ok(plan)
     }
 
@@ -340,22 +346,32 @@ impl Failback {
     }
 
     /// Lowers the offsets beyond a cut. An idle group also goes back to the release's offsets, as its later output is removed.
-    async fn plan_groups(&self, plan: &mut FailbackPlan) -> Result<()> {
+    /// Without such an offset, all of a group's output may be in the tails.
+    async fn plan_groups(&self, plan: &mut FailbackPlan, logs: &Reports) -> Result<()> {
         if plan.cuts.is_empty() {
             return Ok(());
         }
-        for group in groups::all(&self.old, &self.old.topic_index().await?).await? {
-            let released = self.release.at.point.groups.get(&group.id).filter(|_| !group.has_members);
-            let lower = |(at, offset): (TopicPartition, i64)| {
-                let released = released.and_then(|topics| topics.get(&*at.topic)?.get(&at.partition));
-                let limit = released.map_or(i64::MAX, |it| it.offset).min(*plan.cuts.get(&at)?);
-                (offset > limit).then_some((at, limit))
-            };
-            let offsets: Offsets = group.offsets.into_iter().filter_map(lower).collect();
-            if !offsets.is_empty() {
+        let has_tails = plan.topics.iter().any(|topic| !topic.tails.is_empty());
+        for mut group in groups::all(&self.old, &self.old.topic_index().await?).await? {
+            let released = self.release.at.point.groups.get(&group.id);
+            let released = |at: &TopicPartition| Some(released?.get(&*at.topic)?.get(&at.partition)?.offset);
+            let (is_idle, may_restart) = (!group.has_members, has_tails && group.kind != GroupType::Share);
+            group.lower(|at| {
+                let limit = match released(at) {
+                    Some(offset) if is_idle => offset,
+                    None if may_restart => {
+                        logs.get(&PartitionId::new(at.topic.clone(), at.partition))?.log_start
+                    }
+                    _ => i64::MAX,
+                };
+                Some(limit.min(*plan.cuts.get(at)?))
+            });
+            if !group.offsets.is_empty() {
+                let is_restarted = may_restart && group.offsets.keys().any(|at| released(at).is_none());
                 plan.groups.push(group.id.clone());
+                plan.restarted_groups.extend(is_restarted.then(|| group.id.clone()));
                 plan.active_groups.extend(group.has_members.then(|| group.id.clone()));
-                plan.lowered.push((group.id, group.kind, offsets));
+                plan.lowered.push(group);
             }
         }
         Ok(())
@@ -365,8 +381,16 @@ impl Failback {
     pub async fn run(&self, dir: &Path, limit: Duration, progress: Progress<'_>) -> Result<FailbackPlan> {
         check_groups(&self.plan().await?)?;
         tail::check_dir(dir)?;
+        let mut topics = self.topics().await?.0;
+        freeze::run(&self.old.cluster, &mut topics, &self.owner, limit, progress).await.map_err(|why| {
+            Error::failed(format!(
+                "{why}\nthis cluster's topics may be frozen now; the same command continues the failback. To give up, run ottla \
+                 mirror unfence {} with this cluster as both --bootstrap-server and --source",
+                self.name
+            ))
+        })?;
         let steps = async {
-            let plan = self.cut(dir, limit, progress).await?;
+            let plan = self.cut(&topics, dir, limit, progress).await?;
             self.start_mirror(limit).await.map(|()| plan)
         };
         steps.await.map_err(|why| {
@@ -378,9 +402,14 @@ impl Failback {
         })
     }
 
-    /// Makes the topics read-only, and hands them over to the reverse mirror without their tails.
-    async fn cut(&self, dir: &Path, limit: Duration, progress: Progress<'_>) -> Result<FailbackPlan> {
-        let topics = self.topics().await?.0;
+    /// Hands the frozen topics over to the reverse mirror without their tails.
+    async fn cut(
+        &self,
+        topics: &Topics,
+        dir: &Path,
+        limit: Duration,
+        progress: Progress<'_>,
+    ) -> Result<FailbackPlan> {
         // The mirror comes first, because only its failover makes the topics writable without the primary.
         match &self.existing {
             Some((_, true)) if topics.is_empty() => {}
@@ -396,12 +425,12 @@ impl Failback {
         }
         let state =
             |name: &str, phase| Some(ImportState::new(phase, &self.owner, self.primary_topics[name].id));
-        for (name, topic) in &topics {
+        for (name, topic) in topics {
             let change = TopicChange::new(topic.id, topic.state.clone(), state(name, Phase::Truncating));
             self.destination.change_topic(name, &change).await?;
         }
         // Only a leader that rejects producers accepts this command, which removes nothing.
-        let probe = to_each(&topics, &self.owner, &Command::Truncate { end_offset: i64::MAX - 1 });
+        let probe = to_each(topics, &self.owner, &Command::Truncate { end_offset: i64::MAX - 1 });
         self.settle(probe, "become read-only", |it| {
             it.verdict != Verdict::WrongState && it.high_watermark >= it.end_offset
         })
@@ -442,13 +471,7 @@ impl Failback {
             return Err(Error::failed(format!("{name} was deleted at {}", self.reverse.source)));
         }
         // The offsets go first: after a failover in between, a group beyond a log's end would skip new records.
-        let index = self.old.topic_index().await?;
-        for (group, kind, offsets) in &plan.lowered {
-            let results = self.old.alter_group_offsets(*kind, group, offsets, &index).await.and_then(all_ok);
-            results.map_err(|why| {
-                Error::failed(format!("failed to lower the offsets of the group {group}: {why}"))
-            })?;
-        }
+        groups::commit(&self.old, &plan.lowered).await?;
         self.settle(truncations, "removed its tail on every replica", |it| it.verdict == Verdict::Done)
             .await?;
         for topic in plan.topics.iter().filter(|topic| topics.contains_key(&topic.name)) {
@@ -514,7 +537,7 @@ fn check_groups(plan: &FailbackPlan) -> Result<()> {
         return Ok(());
     }
     Err(Error::failed(format!(
-        "these groups have consumed a part of the tail and still have members at the old source: {}\n    next: stop their \
+        "these groups need lower offsets, and still have members at the old source: {}\n    next: stop their \
          consumers, and run the command again",
         plan.active_groups.join(", ")
     )))

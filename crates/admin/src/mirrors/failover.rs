@@ -50,10 +50,7 @@ impl Admin {
         let copies = plan::releasable(destination.topics().await?, &owner);
         let reports = plan::inspect(&destination, &copies, &owner).await?;
         match FailoverPlan::new(&status, recorded.as_ref(), &copies, &reports, options.latest) {
-            Ok(plan) => Ok(Some(FailoverPlan {
-                active_groups: destination.active_groups(&plan.at.point).await?,
-                ..plan
-            })),
+            Ok(mut plan) => plan.find_groups(self, &destination).await.map(|()| Some(plan)),
             Err(_) if mirror.status().await?.release_offset.is_some() => Ok(None),
             Err(error) => Err(error),
         }

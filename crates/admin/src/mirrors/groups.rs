@@ -1,7 +1,10 @@
-//! Reads the offsets of all groups of a cluster.
+//! Reads the offsets of all groups of a cluster, and lowers them before a truncation.
 
-use crate::{Admin, GroupType, Offsets, Result, TopicIndex};
+use ottla_client::TopicPartition;
 
+use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, TopicIndex, all_ok};
+
+#[derive(Debug, Clone)]
 pub(super) struct Group {
     pub(super) id: String,
     pub(super) kind: GroupType,
@@ -9,8 +12,43 @@ pub(super) struct Group {
     pub(super) offsets: Offsets,
 }
 
+impl Group {
+    /// Keeps only the offsets that are above their limits, and sets them to those.
+    pub(super) fn lower(&mut self, limit: impl Fn(&TopicPartition) -> Option<i64>) {
+        self.offsets
+            .retain(|at, offset| limit(at).is_some_and(|limit| std::mem::replace(offset, limit) > limit));
+    }
+}
+
+/// Commits the lowered offsets of the groups without members.
+pub(super) async fn commit(admin: &Admin, groups: &[Group]) -> Result<()> {
+    if groups.is_empty() {
+        return Ok(());
+    }
+    let index = admin.topic_index().await?;
+    for Group { id, kind, offsets, has_members } in groups {
+        if !has_members {
+            let results = admin.alter_group_offsets(*kind, id, offsets, &index).await.and_then(all_ok);
+            results.map_err(|why| {
+                Error::failed(format!("failed to lower the offsets of the group {id}: {why}"))
+            })?;
+        }
+    }
+    Ok(())
+}
+
 /// Fails unless every broker has listed its groups, and every group its offsets.
 pub(super) async fn all(admin: &Admin, topics: &TopicIndex) -> Result<Vec<Group>> {
+    each(admin, topics).await?.into_iter().collect()
+}
+
+/// Like [`all`], without the groups that the principal may not describe.
+pub(super) async fn authorized(admin: &Admin) -> Result<Vec<Group>> {
+    let groups = each(admin, &admin.topic_index().await?).await?.into_iter();
+    groups.filter(|it| !it.as_ref().is_err_and(|why| why.is(ErrorCode::GroupAuthorizationFailed))).collect()
+}
+
+async fn each(admin: &Admin, topics: &TopicIndex) -> Result<Vec<Result<Group>>> {
     let mut groups = Vec::new();
     for listing in admin.list_groups(&[], &[]).await {
         listing.error.map_or(Ok(()), Err)?;
@@ -30,7 +68,7 @@ pub(super) async fn all(admin: &Admin, topics: &TopicIndex) -> Result<Vec<Group>
             {
                 let has_members =
                     listed.get(&id).is_some_and(|it| !["Empty", "Dead"].contains(&it.group_state.as_str()));
-                groups.push(Group { id, kind, has_members, offsets: found?.offsets });
+                groups.push(found.map(|found| Group { id, kind, has_members, offsets: found.offsets }));
             }
         }
     }

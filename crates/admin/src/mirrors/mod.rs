@@ -7,6 +7,7 @@ pub mod agent;
 mod definition;
 mod failback;
 mod failover;
+mod freeze;
 mod groups;
 mod logs;
 mod plan;

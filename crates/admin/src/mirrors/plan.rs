@@ -8,10 +8,14 @@ use ottla_import::{PartitionId, PartitionPoint, Phase, TopicPoint};
 use serde::Serialize;
 
 use super::definition::ReleaseOptions;
-use super::logs::to_each;
+use super::groups::{self, Group};
+use super::logs::{retried, to_each};
 use super::records::{RecordedPoint, Status};
 use crate::import::{Destination, DestinationTopic};
-use crate::{Error, Result};
+use crate::{Admin, Error, Result};
+
+/// The remedy for a copy that cannot be continued.
+pub(super) const COPY_AGAIN: &str = "its copy is kept; delete the topic at the destination to copy it again";
 
 pub(super) type Topics = BTreeMap<String, DestinationTopic>;
 pub(super) type Reports = BTreeMap<PartitionId, Report>;
@@ -26,10 +30,17 @@ pub struct FailoverPlan {
     pub topics: Vec<ReleasedTopic>,
     /// The source's topics that have no copy, and so are not released.
     pub missing: Vec<String>,
+    /// The topics that the mirror stopped following before the point, with the time of their own last point. Later transactions
+    /// lack their records in these topics.
+    pub outdated: BTreeMap<String, i64>,
     /// The number of groups whose offsets are set.
     pub groups: usize,
     /// The groups that have members at the destination, so that their offsets cannot be set.
     pub active_groups: Vec<String>,
+    /// The destination's own groups that have consumed removed records. Their offsets are lowered.
+    pub local_groups: Vec<String>,
+    #[serde(skip)]
+    pub(super) lowered: Vec<Group>,
     #[serde(skip)]
     pub(super) at: RecordedPoint,
 }
@@ -158,7 +169,15 @@ impl FailoverPlan {
                 )),
                 Some(_) => None,
             };
-            let problem = status.topics.get(name).and_then(|topic| topic.problem.clone());
+            let reported = status.topics.get(name);
+            if let Some(topic) =
+                reported.filter(|it| it.is_stopped && Some(it.current_at_ms) < status.point_ms)
+            {
+                plan.outdated.insert(name.clone(), topic.current_at_ms);
+            }
+            // If the source is lost, this is the only copy.
+            let problem =
+                reported.and_then(|it| Some(it.problem.as_ref()?.replace(&format!("; {COPY_AGAIN}"), "")));
             let notes = note.into_iter().chain(problem).collect();
             plan.topics.push(ReleasedTopic {
                 name: name.clone(),
@@ -191,6 +210,30 @@ impl FailoverPlan {
             }
         }
         (self.groups, self.at.point.groups) = (groups.len(), groups);
+    }
+
+    /// Finds the groups that have members, and those outside the point that would skip the records after a cut.
+    pub(super) async fn find_groups(&mut self, admin: &Admin, destination: &Destination) -> Result<()> {
+        let point = &self.at.point;
+        self.active_groups = destination.active_groups(point).await?;
+        if self.topics.iter().all(|topic| topic.removed == 0) {
+            return Ok(());
+        }
+        for mut group in retried(|| groups::authorized(admin)).await? {
+            let mirrored = point.groups.get(&group.id);
+            group.lower(|at| match mirrored.and_then(|topics| topics.get(&*at.topic)?.get(&at.partition)) {
+                Some(_) => None,
+                None => Some(point.partition(&at.topic, at.partition)?.end_offset),
+            });
+            if !group.offsets.is_empty() {
+                let list = if group.has_members { &mut self.active_groups } else { &mut self.local_groups };
+                list.push(group.id.clone());
+                self.lowered.push(group);
+            }
+        }
+        self.active_groups.sort_unstable();
+        self.active_groups.dedup();
+        Ok(())
     }
 
     /// Fails if a group's members would hold up the release.

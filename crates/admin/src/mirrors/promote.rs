@@ -16,6 +16,7 @@ use super::logs::{self, Log};
 use super::records::Status;
 use super::{Mirror, Progress, plan};
 use crate::acl::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
+use crate::capture::{RETENTION_KEYS, SourceTopic, copied_settings};
 use crate::import::Destination;
 use crate::{Admin, Error, ErrorKind, GroupType, Offsets, Result, TopicIndex};
 
@@ -314,7 +315,9 @@ impl Admin {
                 None if !partitions(&index, &names).iter().all(|at| stable.contains_key(at)) => {
                     "the source has new partitions".to_owned()
                 }
-                None => match uncovered(&point, &stable, &groups) {
+                None => match uncovered(&point, &stable, &groups)
+                    .or(self.outdated_setting(source, names).await?)
+                {
                     Some(why) => why,
                     None => return Ok(()),
                 },
@@ -326,6 +329,21 @@ impl Admin {
                 shown = why;
             }
         }
+    }
+
+    /// Names a retention setting that a copy does not have yet. The mirror reads settings less often than records.
+    async fn outdated_setting(&self, source: &Source, names: Vec<String>) -> Result<Option<String>> {
+        let destination = Destination::connect(&self.cluster).await?;
+        let copies = destination.topics().await?;
+        for (name, entries) in source.admin.describe_topic_configs(names, Some(&RETENTION_KEYS)).await? {
+            let topic = SourceTopic { configs: copied_settings(entries?), ..SourceTopic::default() };
+            let (wanted, copy) = (destination.plan_mirrored(&topic).configs, copies.get(&name));
+            let differs = |key: &&str| copy.is_none_or(|copy| copy.configs.get(*key) != wanted.get(*key));
+            if let Some(key) = RETENTION_KEYS.into_iter().find(differs) {
+                return Ok(Some(format!("the copy of {name} does not have the source's {key} yet")));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns whether no client can write any of the topics.

@@ -18,12 +18,11 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::journal::Journal;
-use super::topics::{self, COPY_AGAIN};
-use super::{BROKER_ACLS, HEARTBEAT, Session, with_remedy};
+use super::{BROKER_ACLS, HEARTBEAT, Session, topics, with_remedy};
 use crate::capture::{Capture, CaptureEvent, CaptureOptions, Resume, SourceTopic};
 use crate::import::{Destination, TopicPlan};
 use crate::mirrors::logs::is_transient;
-use crate::mirrors::plan::{self, Topics};
+use crate::mirrors::plan::{self, COPY_AGAIN, Topics};
 use crate::mirrors::records::{RecordedPoint, State, Status, TopicStatus};
 use crate::mirrors::source_config;
 use crate::{Admin, Error, ErrorCode, Result};
@@ -409,7 +408,7 @@ impl Copier<'_> {
                     // After a failback, the copy may have partitions that the source never had.
                     source.partitions =
                         source.partitions.max(local.get(name).map_or(0, |copy| copy.partitions));
-                    plans.insert(name.clone(), self.destination.plan(&source));
+                    plans.insert(name.clone(), self.destination.plan_mirrored(&source));
                 }
                 (problem, _) => {
                     self.set_problem(name, problem);

@@ -15,6 +15,7 @@ use super::journal::Journal;
 use super::{BROKER_ACLS, Session, with_remedy};
 use crate::import::Destination;
 use crate::mirrors::definition::ReleaseRequest;
+use crate::mirrors::groups;
 use crate::mirrors::logs::epoch_ends;
 use crate::mirrors::plan::{self, FailoverPlan, Reports, Topics};
 use crate::mirrors::records::{Release, State};
@@ -56,17 +57,20 @@ impl Session<'_> {
             Some(problem) => Err(Error::failed(problem)),
             None => FailoverPlan::new(&journal.status, recorded.as_ref(), &copies, &reports, options.latest),
         };
+        let admin = Admin::new(&cluster);
         if let Ok(plan) = &mut plan {
-            plan.active_groups = destination.active_groups(&plan.at.point).await?;
+            plan.find_groups(&admin, &destination).await?;
         }
-        let at = match plan.and_then(|plan| plan.check_groups(options).map(|()| plan.at)) {
-            Ok(at) => at,
-            Err(why) => {
-                warn!("[Mirror {}] refused to release the topics: {why}", self.definition.name);
-                journal.status.refusal = Some((request.id.clone(), why.to_string()));
-                return journal.write().await.map(|()| None);
-            }
-        };
+        let FailoverPlan { at, lowered, .. } =
+            match plan.and_then(|plan| plan.check_groups(options).map(|()| plan)) {
+                Ok(plan) => plan,
+                Err(why) => {
+                    warn!("[Mirror {}] refused to release the topics: {why}", self.definition.name);
+                    journal.status.refusal = Some((request.id.clone(), why.to_string()));
+                    return journal.write().await.map(|()| None);
+                }
+            };
+        groups::commit(&admin, &lowered).await?;
         let last_epochs = last_epochs(&cluster, &at.point, &reports).await;
         let release = Release { time_ms: now_ms(), request: request.clone(), at, last_epochs };
         (journal.status.state, journal.status.problem) = (State::Stopping, None);

@@ -6,11 +6,8 @@ use ottla_import::{ImportState, PartitionId, Phase, Point, STATE_KEY};
 
 use crate::capture::SourceTopic;
 use crate::import::is_local;
-use crate::mirrors::plan::Topics;
+use crate::mirrors::plan::{COPY_AGAIN, Topics};
 use crate::mirrors::records::{RecordedPoint, TopicStatus};
-
-/// The remedy for a copy that cannot be continued.
-pub(super) const COPY_AGAIN: &str = "its copy is kept; delete the topic at the destination to copy it again";
 
 /// Returns why the topic `name` cannot be followed.
 pub(super) fn problem(

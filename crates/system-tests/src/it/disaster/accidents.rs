@@ -18,7 +18,7 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 11] = [
+    let tests: [(&str, &str, Test); 15] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
@@ -38,6 +38,22 @@ pub fn run(tally: &mut Tally, _: System) {
         ("kills", "a mirror's failover, failback and promotion survive a kill at each step", switches::kills),
         ("heads", "a mirror's failback saves the older records that it removes", switches::heads),
         ("primary", "a mirror fails over if the primary is lost during its failback", switches::lost_primary),
+        (
+            "open",
+            "a mirror's failback waits for the old source's open transactions",
+            switches::open_transaction,
+        ),
+        (
+            "groups",
+            "a mirror's switches lower the offsets of groups that are in no point",
+            switches::other_groups,
+        ),
+        (
+            "defaults",
+            "a mirror's promoted topics have the source's retention, whatever the defaults",
+            switches::retention,
+        ),
+        ("outdated", "a mirror fails over with an outdated topic only on request", switches::outdated_topic),
     ];
     for (dir, name, test) in tests {
         tally.check(name, || Lab::new(&format!("disaster-accidents/{dir}"))?.run(test));

@@ -8,10 +8,10 @@ use anyhow::{Result, ensure};
 
 use super::{ensure_values, write, write_topic};
 use crate::cluster::nodes::Nodes;
-use crate::cluster::rig::TIMEOUT;
+use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::disaster::drill::{self, MIRROR, at};
 use crate::disaster::lab::{self, LIMIT, Lab, Software};
-use crate::disaster::log;
+use crate::disaster::{log, workload};
 use crate::programs::until;
 
 /// Returns a source and its mirror, which have one record for each value in each topic.
@@ -145,4 +145,103 @@ pub fn gaps_and_settings(lab: &Lab) -> Result<()> {
 
     lab.succeeds(&alter(&source, "cleanup.policy=compact"))?;
     until("the source's policy", TIMEOUT, || has("cleanup.policy=compact"))
+}
+
+pub fn open_transaction(lab: &Lab) -> Result<()> {
+    let [old, new] = mirrored(lab, &["orders"], &["both"])?;
+    lab.succeeds(&(command("failover", &new) + " --yes"))?;
+    let mut client = log::leader(&old, "orders", 0)?;
+    let transaction = client.begin_transaction("open", "orders")?;
+    let mut batch = workload::batch_of("committed");
+    (batch.attributes, batch.producer) = (0x10, (transaction.producer_id, transaction.epoch, 0));
+    client.produce_in(&transaction, "orders", &batch.bytes())?;
+    lab.fails(&(failback(&old, &new) + " --timeout 3"), "orders-0 has an open transaction")?;
+    drill::ensure_read_only(&old, "orders")?;
+
+    client.end_transaction(&transaction, true)?;
+    wait_for("the marker", || ensure_values(&old, "orders", &["both", "committed"]))?;
+    lab.succeeds(&format!("{} --source {} --yes", command("unfence", &old), old.bootstrap()))?;
+    wait_for("the end of the freeze", || write(&old, "orders", &["unfenced"]))?;
+    lab.succeeds(&failback(&old, &new))?;
+    ensure_saved(lab, "orders-0", &["committed", "unfenced"])
+}
+
+pub fn other_groups(lab: &Lab) -> Result<()> {
+    let [old, new] = mirrored(lab, &["orders"], &["first", "second"])?;
+    let commit = |nodes: &Nodes, group: &str, offset: i64| {
+        wait_for("the group coordinator", || {
+            let mut client = log::leader(nodes, "orders", 0)?;
+            client.find_coordinator(group).and_then(|()| client.commit(group, "orders", offset))
+        })
+    };
+    let ensure_offset = |nodes: &Nodes, group: &str, expected: i64| {
+        let found = log::committed_offsets(nodes, group, "orders", 1)?;
+        ensure!(found == [expected], "the group {group} is at {found:?}, not at {expected}");
+        Ok(())
+    };
+    commit(&old, "mirrored", 1)?;
+    drill::wait_for_mirror(lab, &new)?;
+    // The pause must come after a record is copied, and before the next point.
+    let point_end = wait_for("a copied record after the last point", || {
+        lab.succeeds(&command("resume", &new))?;
+        drill::wait_for_mirror(lab, &new)?;
+        let offset = workload::append(&old, "orders", 0, &workload::batch_of("later"))?;
+        lab.succeeds(&command("pause", &new))?;
+        let plan = lab.json(&command("failover", &new))?;
+        ensure!(plan["plan"]["topics"][0]["removed"] == 1, "the plan is {plan}");
+        Ok(offset)
+    })?;
+    commit(&new, "ahead", point_end + 1)?;
+    commit(&new, "behind", 1)?;
+    lab.succeeds(&(command("failover", &new) + " --yes"))?;
+    ensure_offset(&new, "ahead", point_end)?;
+    ensure_offset(&new, "behind", 1)?;
+
+    commit(&old, "mirrored", 2)?;
+    commit(&old, "newer", 2)?;
+    lab.succeeds(&failback(&old, &new))?;
+    ensure_offset(&old, "mirrored", 1)?;
+    ensure_offset(&old, "newer", 0)
+}
+
+pub fn retention(lab: &Lab) -> Result<()> {
+    let [source, nodes] = mirrored(lab, &["usual", "raised"], &["kept"])?;
+    let defaults =
+        "--entity-type brokers --entity-default --add-config log.cleanup.policy=compact,log.retention.ms=1";
+    lab.succeeds(&format!("kafka-configs {} --alter {defaults}", at(&nodes)))?;
+    lab.succeeds(&format!(
+        "kafka-configs {} --alter --topic raised --add-config retention.ms=-1",
+        at(&source)
+    ))?;
+    lab.succeeds(&(command("promote", &nodes) + " --yes"))?;
+    for (topic, setting) in [
+        ("usual", "cleanup.policy=delete"),
+        ("usual", "retention.ms=604800000"),
+        ("raised", "retention.ms=-1"),
+    ] {
+        let shown = lab.succeeds(&format!("kafka-configs {} --describe --topic {topic}", at(&nodes)))?;
+        ensure!(shown.contains(&format!(" {setting} ")), "{topic} lacks {setting}: {shown}");
+    }
+    Ok(())
+}
+
+pub fn outdated_topic(lab: &Lab) -> Result<()> {
+    let [source, nodes] = mirrored(lab, &["current", "stale"], &["first"])?;
+    lab.succeeds(&command("pause", &nodes))?;
+    let settings = "cleanup.policy=compact,delete.retention.ms=1,segment.ms=1,min.cleanable.dirty.ratio=0";
+    lab.succeeds(&format!("kafka-configs {} --alter --topic stale --add-config {settings}", at(&source)))?;
+    fs::write(lab.dir.join("record"), "key:value\n")?;
+    until("the log cleaner", TIMEOUT, || {
+        lab.succeeds(&format!("produce -b {} -t stale -K : -l record", source.bootstrap()))?;
+        Ok(log::Log::read(&source, "stale", 0, log::Isolation::Uncommitted)?.is_compacted())
+    })?;
+    lab.succeeds(&command("resume", &nodes))?;
+    until("a point without the topic", TIMEOUT, || {
+        Ok(lab.json(&command("failover", &nodes))?["plan"]["outdated"]["stale"].is_number())
+    })?;
+    lab.fails(&(command("failover", &nodes) + " --yes"), "--allow-outdated-topics")?;
+    drill::ensure_read_only(&nodes, "current")?;
+    let done = lab.succeeds(&(command("failover", &nodes) + " --allow-outdated-topics --yes"))?;
+    ensure!(!done.contains("delete the topic"), "the failover advises deleting the only copy: {done}");
+    write(&nodes, "current", &["released"])
 }

@@ -112,6 +112,9 @@ enum Command {
         /// Keep everything that was copied, also after the last point. Transactions may then be partial.
         #[arg(long)]
         latest: bool,
+        /// Also fail over if the mirror stopped following a topic before the point. Transactions may then be partial.
+        #[arg(long)]
+        allow_outdated_topics: bool,
     },
     /// Stop the source's producers, copy the rest, and make the topics writable. Nothing is lost.
     Promote {
@@ -275,8 +278,8 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
             text += if yes { "" } else { switch::ADD_YES };
             cx.print(&json!({ "mirror": name, "deleted": yes, "read_only": left }), &text);
         }
-        Command::Failover { switch, skip_active_groups, latest } => {
-            cx.failover(&switch, skip_active_groups, latest).await?
+        Command::Failover { switch, skip_active_groups, latest, allow_outdated_topics } => {
+            cx.failover(&switch, skip_active_groups, latest, allow_outdated_topics).await?
         }
         Command::Promote { switch, source, config, skip_active_groups } => {
             let source = cx.source(&switch.name, source, &config).await?;

@@ -104,6 +104,13 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
     for topic in &plan.topics {
         out.extend(topic.notes.iter().map(|note| format!("{}: {note}\n", topic.name)));
     }
+    for (name, at_ms) in &plan.outdated {
+        let _ = writeln!(
+            out,
+            "{name}: its own last point was {}, so later transactions and pipelines lack what they wrote to it",
+            age(Some(*at_ms))
+        );
+    }
     if !plan.missing.is_empty() {
         let _ = writeln!(
             out,
@@ -117,6 +124,13 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
         "{removed} copied records after the point are removed, and {} groups get the point's offsets",
         plan.groups
     );
+    if !plan.local_groups.is_empty() {
+        let groups = names(&plan.local_groups);
+        let _ = writeln!(
+            out,
+            "these groups have consumed removed records here, and their offsets are lowered: {groups}"
+        );
+    }
     if !plan.active_groups.is_empty() {
         let effect = if options.skip_active_groups { "keep their offsets" } else { "prevent the failover" };
         let _ = writeln!(out, "these groups have members here, and {effect}: {}", names(&plan.active_groups));
@@ -181,6 +195,17 @@ pub(super) fn failback(plan: &FailbackPlan) -> String {
     );
     if !plan.groups.is_empty() {
         let _ = writeln!(out, "the offsets of these groups are lowered: {}", names(&plan.groups));
+    }
+    if !plan.restarted_groups.is_empty() {
+        let groups = names(&plan.restarted_groups);
+        let _ = writeln!(
+            out,
+            "these groups return to the start of the partitions in which the release has no offset for them: {groups}"
+        );
+    }
+    if plan.removes_schemas {
+        out += "warning: the tail has schemas, whose IDs may mean other schemas afterwards; export the records that use them first, \
+                from the tails and from topics that are not mirrored\n";
     }
     if !plan.active_groups.is_empty() {
         let _ =

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_admin::capture::TopicFilter;
 use ottla_admin::mirrors::{ALLOWED_LOCATIONS, NewMirror};
 use ottla_client::{Cluster, ClusterError, Properties};
 use ottla_security::stores::{KeyStore, TrustStore};
@@ -45,7 +46,9 @@ impl SourceConfig {
 /// Returns the source's cluster ID. The brokers may reach a source that this machine cannot, so a failure is only a warning.
 pub(super) async fn probe(mirror: &NewMirror) -> Result<Option<String>, String> {
     let why = match timeout(PROBE_TIMEOUT, Cluster::connect(&mirror.source, &mirror.properties)).await {
-        Ok(Ok(cluster)) => return Ok(Some(cluster.cluster_id())),
+        Ok(Ok(cluster)) => {
+            return check_patterns(mirror, &cluster).await.map(|()| Some(cluster.cluster_id()));
+        }
         Ok(Err(error @ ClusterError::BadBootstrap(_))) => {
             return Err(format!("{error}\n    next: --source takes HOST:PORT"));
         }
@@ -57,6 +60,20 @@ pub(super) async fn probe(mirror: &NewMirror) -> Result<Option<String>, String> 
         ottla_cli::stdio::without_controls(&why)
     );
     Ok(None)
+}
+
+/// Warns about a pattern that may be mistyped. It is not an error, because its topics may be created later.
+async fn check_patterns(mirror: &NewMirror, source: &Cluster) -> Result<(), String> {
+    let filter = TopicFilter::new(mirror.topics.as_deref(), mirror.exclude.as_deref())?;
+    if let Ok(Ok(metadata)) = timeout(PROBE_TIMEOUT, source.metadata(None)).await {
+        for pattern in filter.unmatched(metadata.topics.iter().filter_map(|topic| topic.name.as_ref())) {
+            eprintln!(
+                "warning: no topic of the source matches {}",
+                ottla_cli::stdio::without_controls(pattern)
+            );
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn connect(address: &str, properties: &Properties) -> Result<Cluster, String> {

@@ -22,6 +22,7 @@ impl Context {
         switch: &Switch,
         skip_active_groups: bool,
         latest: bool,
+        allow_outdated: bool,
     ) -> Result<(), String> {
         let (name, mut options) = (&switch.name, ReleaseOptions::default());
         (options.skip_active_groups, options.latest) = (skip_active_groups, latest);
@@ -32,6 +33,15 @@ impl Context {
             return Ok(());
         }
         plan.iter().try_for_each(|plan| plan.check_groups(options))?;
+        if let Some(plan) =
+            plan.as_ref().filter(|plan| !(plan.outdated.is_empty() || allow_outdated || latest))
+        {
+            return Err(format!(
+                "nothing was released, because these topics are older than the point: {}\n    next: if no transaction or pipeline \
+                 spans them and other topics, or if you accept partial ones, add --allow-outdated-topics",
+                show::names(plan.outdated.keys())
+            ));
+        }
         let topics = self.admin.failover(name, options, seconds(switch.timeout), &mut progress).await?;
         let text = format!(
             "{} topics are writable, and the mirror {name} has stopped. Nothing stops the old source's producers\n    next: move \
