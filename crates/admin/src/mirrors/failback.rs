@@ -23,7 +23,7 @@ use super::records::{Release, State};
 use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, freeze, tail};
 use crate::capture::{SCHEMAS_TOPIC, TopicFilter};
 use crate::import::Destination;
-use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result};
+use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, TopicIndex};
 
 /// How long a step waits for the replicas.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -345,17 +345,33 @@ impl Failback {
         Ok(cuts)
     }
 
+    /// Returns whether a tail may have records, or commit earlier ones. After a promotion, fenced producers leave only markers.
+    async fn removes_records(&self, plan: &FailbackPlan, index: &TopicIndex) -> bool {
+        for FailbackTopic { name, tails, .. } in &plan.topics {
+            for tail in tails {
+                let at = TopicPartition::new(name.as_str(), tail.partition);
+                let log = Log { cluster: self.old.cluster.clone(), at, topic_id: index.id(name) };
+                if !self.release.request.is_promotion || !log.has_only_markers(tail.from, tail.to).await {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     /// Lowers the offsets beyond a cut. An idle group also goes back to the release's offsets, as its later output is removed.
     /// Without such an offset, all of a group's output may be in the tails.
     async fn plan_groups(&self, plan: &mut FailbackPlan, logs: &Reports) -> Result<()> {
         if plan.cuts.is_empty() {
             return Ok(());
         }
-        let has_tails = plan.topics.iter().any(|topic| !topic.tails.is_empty());
-        for mut group in groups::all(&self.old, &self.old.topic_index().await?).await? {
+        let index = self.old.topic_index().await?;
+        let removes_records = self.removes_records(plan, &index).await;
+        for mut group in groups::all(&self.old, &index).await? {
             let released = self.release.at.point.groups.get(&group.id);
             let released = |at: &TopicPartition| Some(released?.get(&*at.topic)?.get(&at.partition)?.offset);
-            let (is_idle, may_restart) = (!group.has_members, has_tails && group.kind != GroupType::Share);
+            let (is_idle, may_restart) =
+                (!group.has_members, removes_records && group.kind != GroupType::Share);
             group.lower(|at| {
                 let limit = match released(at) {
                     Some(offset) if is_idle => offset,

@@ -20,21 +20,20 @@ impl Group {
     }
 }
 
-/// Commits the lowered offsets of the groups without members.
+/// Commits the lowered offsets of the groups without members. A failure does not keep it from the other groups.
 pub(super) async fn commit(admin: &Admin, groups: &[Group]) -> Result<()> {
     if groups.is_empty() {
         return Ok(());
     }
-    let index = admin.topic_index().await?;
+    let (index, mut failures) = (admin.topic_index().await?, Vec::new());
     for Group { id, kind, offsets, has_members } in groups {
-        if !has_members {
-            let results = admin.alter_group_offsets(*kind, id, offsets, &index).await.and_then(all_ok);
-            results.map_err(|why| {
-                Error::failed(format!("failed to lower the offsets of the group {id}: {why}"))
-            })?;
+        if !has_members
+            && let Err(why) = admin.alter_group_offsets(*kind, id, offsets, &index).await.and_then(all_ok)
+        {
+            failures.push(format!("failed to lower the offsets of the group {id}: {why}"));
         }
     }
-    Ok(())
+    if failures.is_empty() { Ok(()) } else { Err(Error::failed(failures.join("; "))) }
 }
 
 /// Fails unless every broker has listed its groups, and every group its offsets.

@@ -154,6 +154,20 @@ pub(super) struct Log {
 }
 
 impl Log {
+    /// Returns whether the log has nothing but markers from `offset` to `end`. It is false if they cannot be read.
+    pub(super) async fn has_only_markers(&self, mut offset: i64, end: i64) -> bool {
+        const FETCH_BYTES: i32 = 16 << 10;
+        let are_markers =
+            |bytes: &[u8]| BatchIter::new(bytes).all(|it| it.is_ok_and(|batch| batch.is_control()));
+        while offset < end {
+            match self.fetch(offset, FETCH_BYTES).await {
+                Ok((bytes, next)) if are_markers(&bytes) => offset = next,
+                _ => return false,
+            }
+        }
+        true
+    }
+
     async fn fetch_once(&self, offset: i64, max_bytes: i32, isolation: Isolation) -> Result<PartitionData> {
         let partition = FetchPartition {
             partition: self.at.partition,

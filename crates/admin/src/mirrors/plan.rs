@@ -170,14 +170,14 @@ impl FailoverPlan {
                 Some(_) => None,
             };
             let reported = status.topics.get(name);
-            if let Some(topic) =
-                reported.filter(|it| it.is_stopped && Some(it.current_at_ms) < status.point_ms)
-            {
-                plan.outdated.insert(name.clone(), topic.current_at_ms);
+            let mut problem = reported.and_then(|topic| topic.problem.clone());
+            if let Some(cause) = problem.as_ref().and_then(|it| it.strip_suffix(COPY_AGAIN)) {
+                // If the source is lost, that remedy would delete the only copy.
+                problem = Some(cause.trim_end_matches("; ").to_owned());
+                let own_ms =
+                    reported.map(|topic| topic.current_at_ms).filter(|at_ms| Some(*at_ms) < status.point_ms);
+                plan.outdated.extend(own_ms.map(|at_ms| (name.clone(), at_ms)));
             }
-            // If the source is lost, this is the only copy.
-            let problem =
-                reported.and_then(|it| Some(it.problem.as_ref()?.replace(&format!("; {COPY_AGAIN}"), "")));
             let notes = note.into_iter().chain(problem).collect();
             plan.topics.push(ReleasedTopic {
                 name: name.clone(),
@@ -370,6 +370,22 @@ mod tests {
         }
         case.copies = releasable(case.copies, "mirror.dr");
         assert_eq!(ends(&case.plan(false).unwrap()), [10, 7, 0]);
+    }
+
+    #[test]
+    fn a_copy_that_cannot_be_continued_is_outdated_once_there_is_a_later_point() {
+        let (mut case, recreated) = (Case::new(), format!("recreated; {COPY_AGAIN}"));
+        for (problem, at_ms, is_outdated) in
+            [(&*recreated, 4, true), (&recreated, 5, false), ("deleted", 4, false)]
+        {
+            let topic = case.status.topics.entry("old".to_owned()).or_default();
+            (topic.problem, topic.current_at_ms) = (Some(problem.to_owned()), at_ms);
+            assert_eq!(
+                case.plan(false).unwrap().outdated.contains_key("old"),
+                is_outdated,
+                "{problem} at {at_ms}"
+            );
+        }
     }
 
     #[test]

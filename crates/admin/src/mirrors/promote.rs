@@ -6,7 +6,6 @@ use std::time::Duration;
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, Isolation, TopicPartition};
 use ottla_import::{ImportState, Phase, Point, TopicChange};
-use ottla_records::BatchIter;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +21,6 @@ use crate::{Admin, Error, ErrorKind, GroupType, Offsets, Result, TopicIndex};
 
 /// How long a source that may still be written must stay unchanged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
-const MARKER_FETCH_BYTES: i32 = 16 << 10;
 
 /// How the producers of a source are stopped.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -177,24 +175,13 @@ impl Source {
         for (at, end) in
             logs::ends(&self.admin.cluster, partitions(index, names), Isolation::ReadUncommitted).await?
         {
-            let mut offset = from(&at);
             let log = Log { cluster: self.admin.cluster.clone(), topic_id: index.id(&at.topic), at };
-            while offset < end {
-                match log.fetch(offset, MARKER_FETCH_BYTES).await {
-                    Ok((bytes, next)) if are_markers(&bytes) => offset = next,
-                    _ => {
-                        written.push(log.at.to_string());
-                        break;
-                    }
-                }
+            if !log.has_only_markers(from(&log.at), end).await {
+                written.push(log.at.to_string());
             }
         }
         Ok(written)
     }
-}
-
-fn are_markers(bytes: &[u8]) -> bool {
-    BatchIter::new(bytes).all(|batch| batch.is_ok_and(|batch| batch.is_control()))
 }
 
 fn partitions(index: &TopicIndex, names: &[String]) -> Vec<TopicPartition> {
@@ -264,7 +251,11 @@ impl Admin {
             }
             // Producers are stopped only for a mirror that works.
             check_topics(&mirror.wait_for_point(limit).await?)?;
-            self.plan_failover(name, options).await?.map_or(Ok(()), |plan| plan.check_groups(options))?;
+            if let Some(mut plan) = self.plan_failover(name, options).await? {
+                // The destination's own groups may be beyond this point, but a promotion ends at a later one.
+                plan.active_groups.retain(|group| plan.at.point.groups.contains_key(group));
+                plan.check_groups(options)?;
+            }
             self.catch_up(&mut mirror, &source, until, progress).await?;
         }
         let release =

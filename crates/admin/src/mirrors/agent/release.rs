@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::journal::Journal;
 use super::{BROKER_ACLS, Session, with_remedy};
 use crate::import::Destination;
-use crate::mirrors::definition::ReleaseRequest;
+use crate::mirrors::definition::{ReleaseOptions, ReleaseRequest};
 use crate::mirrors::groups;
 use crate::mirrors::logs::epoch_ends;
 use crate::mirrors::plan::{self, FailoverPlan, Reports, Topics};
@@ -61,16 +61,15 @@ impl Session<'_> {
         if let Ok(plan) = &mut plan {
             plan.find_groups(&admin, &destination).await?;
         }
-        let FailoverPlan { at, lowered, .. } =
-            match plan.and_then(|plan| plan.check_groups(options).map(|()| plan)) {
-                Ok(plan) => plan,
-                Err(why) => {
-                    warn!("[Mirror {}] refused to release the topics: {why}", self.definition.name);
-                    journal.status.refusal = Some((request.id.clone(), why.to_string()));
-                    return journal.write().await.map(|()| None);
-                }
-            };
-        groups::commit(&admin, &lowered).await?;
+        let prepared = async { self.prepare_groups(&admin, plan?, options).await };
+        let at = match prepared.await {
+            Ok(plan) => plan.at,
+            Err(why) => {
+                warn!("[Mirror {}] refused to release the topics: {why}", self.definition.name);
+                journal.status.refusal = Some((request.id.clone(), why.to_string()));
+                return journal.write().await.map(|()| None);
+            }
+        };
         let last_epochs = last_epochs(&cluster, &at.point, &reports).await;
         let release = Release { time_ms: now_ms(), request: request.clone(), at, last_epochs };
         (journal.status.state, journal.status.problem) = (State::Stopping, None);
@@ -83,6 +82,28 @@ impl Session<'_> {
             "[Mirror {name}] releasing {topics} topics, and removing {removed} copied records after the point"
         );
         Ok(Some(release))
+    }
+
+    /// Checks the groups, and lowers the offsets of the destination's own.
+    async fn prepare_groups(
+        &self,
+        admin: &Admin,
+        plan: FailoverPlan,
+        options: ReleaseOptions,
+    ) -> Result<FailoverPlan> {
+        plan.check_groups(options)?;
+        match groups::commit(admin, &plan.lowered).await {
+            Ok(()) => {}
+            Err(why) if options.skip_active_groups => {
+                warn!("[Mirror {}] {why}; it will skip records unless you reset it", self.definition.name);
+            }
+            Err(why) => {
+                return Err(Error::failed(format!(
+                    "{why}\n    next: reset that group yourself, or add --skip-active-groups to leave its offsets as they are"
+                )));
+            }
+        }
+        Ok(plan)
     }
 
     /// Releases the topics that are still read-only, at the recorded point.

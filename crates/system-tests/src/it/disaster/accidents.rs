@@ -256,7 +256,7 @@ fn mirror(lab: &Lab) -> Result<()> {
     })?;
     write(&source, "later", &["three"])?;
     lab.fails(&(command("status") + " --wait 60"), "lacks the latest records of orders")?;
-    lab.succeeds(&(command("failover") + " --yes"))?;
+    lab.succeeds(&(command("failover") + " --allow-outdated-topics --yes"))?;
     write(&nodes, "orders", &["two"])?;
     ensure_values(&nodes, "orders", &["one", "two"])?;
     ensure_values(&nodes, "later", &["one", "two", "three"])
