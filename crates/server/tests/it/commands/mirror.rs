@@ -43,10 +43,10 @@ fn an_outdated_switch_is_refused() -> Result<()> {
     second.mirror_fails("promote dr --yes", "was failed over")?;
     second.mirror_fails(&failback(&first), "has taken over as --source")?;
 
-    std::fs::create_dir_all(tail.join("tail.partial"))?;
+    std::fs::write(&tail, "a file in place of the directory")?;
     first.mirror_fails(&failback(&second), "failed to write")?;
     first.write("stray")?;
-    std::fs::remove_dir(tail.join("tail.partial"))?;
+    std::fs::remove_file(&tail)?;
     first.output_text(&["topic", "create", "late"], b"")?;
     let done = first.mirror(&failback(&second))?;
     ensure!(done.contains("late was not released"), "{done}");
