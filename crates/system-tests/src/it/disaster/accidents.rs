@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::{ensure_no_topic, ensure_values, switches, write, write_topic};
+use super::{ensure_no_topic, ensure_values, groups, switches, write, write_topic};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::rig::client::{Client, Layout};
 use crate::cluster::rig::{TIMEOUT, wait_for};
@@ -18,7 +18,7 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 15] = [
+    let tests: [(&str, &str, Test); 18] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
@@ -43,10 +43,17 @@ pub fn run(tally: &mut Tally, _: System) {
             "a mirror's failback waits for the old source's open transactions",
             switches::open_transaction,
         ),
+        ("groups", "a mirror's switches lower the offsets of groups that are in no point", groups::lowered),
         (
-            "groups",
-            "a mirror's switches lower the offsets of groups that are in no point",
-            switches::other_groups,
+            "denied",
+            "a mirror leaves the offsets of groups that ACLs protect only on request",
+            groups::unauthorized,
+        ),
+        ("reader", "a mirror is promoted while groups read the copy", groups::live_reader),
+        (
+            "markers",
+            "a mirror's failback that removes only markers leaves groups alone",
+            groups::tail_of_markers,
         ),
         (
             "defaults",

@@ -15,7 +15,7 @@ use crate::disaster::{log, workload};
 use crate::programs::until;
 
 /// Returns a source and its mirror, which have one record for each value in each topic.
-fn mirrored(lab: &Lab, topics: &[&str], values: &[&str]) -> Result<[Nodes; 2]> {
+pub fn mirrored(lab: &Lab, topics: &[&str], values: &[&str]) -> Result<[Nodes; 2]> {
     let [old, new] = [lab.cluster("old", Software::Ottla, 1)?, lab.cluster("new", Software::Ottla, 1)?];
     topics.iter().try_for_each(|topic| write_topic(&old, topic, &[], values))?;
     drill::create_mirror(lab, &old, &new)?;
@@ -23,11 +23,11 @@ fn mirrored(lab: &Lab, topics: &[&str], values: &[&str]) -> Result<[Nodes; 2]> {
     Ok([old, new])
 }
 
-fn command(verb: &str, nodes: &Nodes) -> String {
+pub fn command(verb: &str, nodes: &Nodes) -> String {
     format!("mirror {verb} {MIRROR} {}", at(nodes))
 }
 
-fn failback(old: &Nodes, new: &Nodes) -> String {
+pub fn failback(old: &Nodes, new: &Nodes) -> String {
     format!("{} --source {} --save-tail tail --yes", command("failback", old), new.bootstrap())
 }
 
@@ -164,44 +164,6 @@ pub fn open_transaction(lab: &Lab) -> Result<()> {
     wait_for("the end of the freeze", || write(&old, "orders", &["unfenced"]))?;
     lab.succeeds(&failback(&old, &new))?;
     ensure_saved(lab, "orders-0", &["committed", "unfenced"])
-}
-
-pub fn other_groups(lab: &Lab) -> Result<()> {
-    let [old, new] = mirrored(lab, &["orders"], &["first", "second"])?;
-    let commit = |nodes: &Nodes, group: &str, offset: i64| {
-        wait_for("the group coordinator", || {
-            let mut client = log::leader(nodes, "orders", 0)?;
-            client.find_coordinator(group).and_then(|()| client.commit(group, "orders", offset))
-        })
-    };
-    let ensure_offset = |nodes: &Nodes, group: &str, expected: i64| {
-        let found = log::committed_offsets(nodes, group, "orders", 1)?;
-        ensure!(found == [expected], "the group {group} is at {found:?}, not at {expected}");
-        Ok(())
-    };
-    commit(&old, "mirrored", 1)?;
-    drill::wait_for_mirror(lab, &new)?;
-    // The pause must come after a record is copied, and before the next point.
-    let point_end = wait_for("a copied record after the last point", || {
-        lab.succeeds(&command("resume", &new))?;
-        drill::wait_for_mirror(lab, &new)?;
-        let offset = workload::append(&old, "orders", 0, &workload::batch_of("later"))?;
-        lab.succeeds(&command("pause", &new))?;
-        let plan = lab.json(&command("failover", &new))?;
-        ensure!(plan["plan"]["topics"][0]["removed"] == 1, "the plan is {plan}");
-        Ok(offset)
-    })?;
-    commit(&new, "ahead", point_end + 1)?;
-    commit(&new, "behind", 1)?;
-    lab.succeeds(&(command("failover", &new) + " --yes"))?;
-    ensure_offset(&new, "ahead", point_end)?;
-    ensure_offset(&new, "behind", 1)?;
-
-    commit(&old, "mirrored", 2)?;
-    commit(&old, "newer", 2)?;
-    lab.succeeds(&failback(&old, &new))?;
-    ensure_offset(&old, "mirrored", 1)?;
-    ensure_offset(&old, "newer", 0)
 }
 
 pub fn retention(lab: &Lab) -> Result<()> {
