@@ -195,7 +195,7 @@ public class Shares {
         var partitions = new ShareFetchRequestData.FetchPartitionCollection();
         partitions.add(new ShareFetchRequestData.FetchPartition().setPartitionIndex(0).setAcknowledgementBatches(batches));
         var topics = new ShareFetchRequestData.FetchTopicCollection();
-        if (epoch == 0 || reply.length > 0) topics.add(new ShareFetchRequestData.FetchTopic().setTopicId(topic).setPartitions(partitions));
+        if (epoch == 0 || acks.length > 0) topics.add(new ShareFetchRequestData.FetchTopic().setTopicId(topic).setPartitions(partitions));
         ShareFetchResponse response = line.ask(new ShareFetchRequest(new ShareFetchRequestData().setGroupId("g").setMemberId(member)
             .setShareSessionEpoch(epoch).setMaxWaitMs(700).setMinBytes(1).setMaxBytes(1 << 20).setMaxRecords(records)
             .setBatchSize(records).setShareAcquireMode((byte) mode).setTopics(topics), (short) 2));
@@ -216,7 +216,7 @@ public class Shares {
         var partitions = new ShareAcknowledgeRequestData.AcknowledgePartitionCollection();
         partitions.add(new ShareAcknowledgeRequestData.AcknowledgePartition().setPartitionIndex(0).setAcknowledgementBatches(batches));
         var topics = new ShareAcknowledgeRequestData.AcknowledgeTopicCollection();
-        if (reply.length > 0) topics.add(new ShareAcknowledgeRequestData.AcknowledgeTopic().setTopicId(topic).setPartitions(partitions));
+        if (acks.length > 0) topics.add(new ShareAcknowledgeRequestData.AcknowledgeTopic().setTopicId(topic).setPartitions(partitions));
         ShareAcknowledgeResponse response = line.ask(new ShareAcknowledgeRequest(new ShareAcknowledgeRequestData().setGroupId("g")
             .setMemberId(member).setShareSessionEpoch(epoch).setIsRenewAck(renews).setTopics(topics), (short) 2));
         var answer = new StringBuilder("acknowledge " + member + " " + epoch + " -> " + response.data().errorCode());

@@ -65,7 +65,7 @@ public class Telemetry {
         Uuid first = client();
         say("nobody is asked", ask(first));
         subscribe(Map.of("metrics", "org.apache.kafka.producer.", "interval.ms", "" + INTERVAL, "match", "client_id=scr.*"));
-        while (ask(client()).requestedMetrics().isEmpty()) Thread.sleep(20);
+        while (ask(Uuid.randomUuid()).requestedMetrics().isEmpty()) Thread.sleep(20);
         GetTelemetrySubscriptionsResponseData asked = ask(first);
         say("asked anew", asked);
         say("too soon", ask(first));
@@ -94,10 +94,10 @@ public class Telemetry {
 
         subscribe(Map.of("match", "client_software_name=unknown,client_source_address=127.*", "metrics", "*"));
         Uuid second = client();
-        while (!ask(client()).requestedMetrics().contains("*")) Thread.sleep(20);
+        while (!ask(Uuid.randomUuid()).requestedMetrics().contains("*")) Thread.sleep(20);
         say("of an address", ask(second));
         subscribe(Map.of("match", "client_id=other"));
-        while (!ask(client()).requestedMetrics().isEmpty()) Thread.sleep(20);
+        while (!ask(Uuid.randomUuid()).requestedMetrics().isEmpty()) Thread.sleep(20);
         say("of others", ask(second));
     }
 
