@@ -18,12 +18,12 @@ pub struct Snapshot {
 impl Snapshot {
     /// Reads a cluster that was copied. Its clients may be running.
     pub fn of_source(nodes: &Nodes) -> Result<Snapshot> {
-        Snapshot::read(nodes, Isolation::Uncommitted)
+        Snapshot::read(nodes, Isolation::Uncommitted).context("failed to read the source")
     }
 
     /// Reads a cluster without clients, with `read_committed`.
     pub fn of_copy(nodes: &Nodes) -> Result<Snapshot> {
-        Snapshot::read(nodes, Isolation::Committed)
+        Snapshot::read(nodes, Isolation::Committed).context("failed to read the copy")
     }
 
     fn read(nodes: &Nodes, isolation: Isolation) -> Result<Snapshot> {

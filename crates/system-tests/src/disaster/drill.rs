@@ -13,7 +13,6 @@ use super::lab::{self, Background, LIMIT, Lab};
 use super::log::{self, Isolation, Log};
 use super::workload::{self, AUDIT, Acknowledged, BALANCES, PROBES, TOPICS, TRANSFERS, Workload};
 use crate::cluster::nodes::Nodes;
-use crate::cluster::rig::client::Client;
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::machine::now_ms;
 use crate::programs::until;
@@ -34,18 +33,12 @@ pub fn at(nodes: &Nodes) -> String {
 
 /// Kills a node, starts it again, and waits until every ISR is complete.
 pub fn bounce(nodes: &mut Nodes, id: i32) -> Result<()> {
-    let epochs = |nodes: &Nodes| {
-        let port = *nodes.ports().first().context("no broker is running")?;
-        let partitions = Client::connect(port)?.metadata(TRANSFERS)?.partitions;
-        anyhow::Ok(
-            partitions.values().map(|state| (state.leader_epoch, state.isr.clone())).collect::<Vec<_>>(),
-        )
-    };
-    let before = epochs(nodes)?;
+    let starts = |nodes: &Nodes| nodes.node(id).log().matches("Kafka Server started").count();
     nodes.kill(id)?;
+    let before = starts(nodes);
     nodes.start(id)?;
-    // Until its session expires, the old process counts as in sync.
-    until("the cluster to notice the kill", TIMEOUT, || Ok(epochs(nodes)? != before))?;
+    // The old process counts as in sync until the new one registers. A follower can leave and rejoin the ISR between two polls.
+    until("the new process to register", TIMEOUT, || Ok(starts(nodes) > before))?;
     heal(nodes)
 }
 

@@ -161,6 +161,8 @@ impl Lab {
         } else if self.is_tiered {
             tier = store::plugin_settings(&self.minio()?.proxy, &name);
             tier.push(("remote.log.storage.manager.class.path", peers::tiered_plugin()?));
+            // Apache Kafka cancels a remote read after 500 ms, so on a busy machine a consumer may never get past it.
+            tier.push(("remote.fetch.max.wait.ms", "10000".into()));
         }
         settings.extend(TIER_SETTINGS.iter().filter(|_| self.is_tiered));
         settings.extend(tier.iter().map(|(key, value)| (*key, value.as_str())));
