@@ -14,6 +14,7 @@ use super::report::Figures;
 use crate::cluster::ledger::Ledger;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
+use crate::disaster::drill;
 use crate::server::System;
 
 const COPIES: i16 = 3;
@@ -75,7 +76,9 @@ fn under_load(system: System, load: &Load, figures: &mut Figures) -> Result<()> 
         figures.put(&format!("three nodes: {name}"), unit, value);
     }
     figures.put("three nodes: RSS after load", "MiB", target.resident_mib()?);
-    nodes.no_panic()
+    nodes.no_panic()?;
+    // The logs have 15 GB.
+    drill::destroy(nodes)
 }
 
 pub fn target(nodes: &Nodes) -> Target {
