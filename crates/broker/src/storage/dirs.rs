@@ -507,8 +507,13 @@ fn open_dir(
     let deleted = found.iter().filter(|p| matches!(p.kind, DirKind::Delete(_))).cloned();
     let doomed = deleted.chain(spare).map(|p| (p, 0)).collect();
     let partitions = found.into_iter().filter(|p| p.kind == DirKind::Current && p.topic != METADATA);
-    let (checkpoints, unopened) =
-        CheckpointFiles::read(&log, partitions.map(|p| (p.topic.into(), p.partition)))?;
+    let names = partitions.map(|p| (p.topic.into(), p.partition));
+    let (checkpoints, unopened) = CheckpointFiles::read(&log, names).map_err(|error| match error {
+        error @ Error::Corrupt { .. } => Unusable::Failed(format!(
+            "{error}. This file has no records: correct or remove it, and restart the node"
+        )),
+        error => error.into(),
+    })?;
     let dir = Dir {
         cordoned: AtomicBool::new(cordoned),
         is_reclaiming: Arc::default(),
@@ -585,6 +590,18 @@ mod tests {
             unopened: Mutex::new(unopened),
             damaged: Mutex::default(),
         }
+    }
+
+    #[test]
+    fn a_corrupt_checkpoint_is_reported_briefly_with_its_remedy() {
+        let temp = tempfile::tempdir().unwrap();
+        let open = || open_dir(temp.path(), Uuid::nil(), Default::default(), true, false);
+        let file = temp.path().join(CheckpointKind::HighWatermark.file_name());
+        std::fs::write(&file, [0; 4096]).unwrap();
+        let Err(Unusable::Failed(why)) = open() else { panic!("the directory must fail") };
+        assert!(why.contains("correct or remove it") && why.len() < 1000, "{why}");
+        std::fs::remove_file(file).unwrap();
+        assert!(open().is_ok());
     }
 
     /// A node that was killed, restarted and stopped before it loaded the metadata has recovered no logs.

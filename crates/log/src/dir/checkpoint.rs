@@ -101,10 +101,10 @@ fn decode<T>(bytes: &[u8], mut parse: impl FnMut(&str) -> Option<T>) -> Result<V
     // Both an empty file and one with the version only hold no entries.
     let Some(version) = lines.next() else { return Ok(Vec::new()) };
     if version.trim() != "0" {
-        return Err((0, format!("unrecognised version '{version}', expected 0")));
+        return Err((0, format!("unrecognised version '{version:.16}', expected 0")));
     }
     let Some(count) = lines.next() else { return Ok(Vec::new()) };
-    let malformed = |line: &str| (at(line), format!("malformed line '{line}'"));
+    let malformed = |line: &str| (at(line), format!("malformed line '{line:.80}'"));
     let expected: usize = count.trim().parse().map_err(|_| malformed(count))?;
     let entries: Vec<T> =
         lines.map(|line| parse(line).ok_or_else(|| malformed(line))).collect::<Result<_, _>>()?;

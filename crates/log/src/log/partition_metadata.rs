@@ -32,7 +32,7 @@ fn decode(bytes: &[u8]) -> Result<Uuid, String> {
     match version.parse::<i32>() {
         // Later versions are read as this one, so that a downgrade works.
         Ok(0..) => {}
-        _ => return Err(format!("unrecognised version '{version}'")),
+        _ => return Err(format!("unrecognised version '{version:.16}'")),
     }
     let id = uuid_text::decode(&value("topic_id")?).map_err(|error| format!("invalid topic id: {error}"))?;
     if id.is_nil() { Err("invalid topic id: all zeros".into()) } else { Ok(id) }
