@@ -166,6 +166,13 @@ impl Lab {
         }
         settings.extend(TIER_SETTINGS.iter().filter(|_| self.is_tiered));
         settings.extend(tier.iter().map(|(key, value)| (*key, value.as_str())));
+        if matches!(software, Software::Older(_)) {
+            // Kafka 3.3 reloads a transaction coordinator when its ISR changes, and a transaction can then hang forever.
+            settings.extend([
+                ("transaction.state.log.replication.factor", "1"),
+                ("transaction.state.log.min.isr", "1"),
+            ]);
+        }
         settings.extend(more);
         let (name, shape) = (format!("{}/{name}", self.name), Shape::Combined(count));
         let mut nodes = Nodes::of_kinds(&[System::Ottla], JVM, &name, shape, Voters::Static, &settings)?;
