@@ -304,7 +304,7 @@ impl BrokerLifecycle {
                 return Some(now_ms + FAST_INTERVAL_MS);
             }
             warn!(
-                "{self} an in-sync replica still lacks records that were acknowledged with acks=1; they may be lost"
+                "{self} a replica that can become leader still lacks records that were acknowledged with acks=1; they may be lost"
             );
         }
         if self.end().is_none() {

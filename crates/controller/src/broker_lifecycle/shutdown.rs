@@ -19,7 +19,9 @@ pub(super) const LINGER_MS: i64 = 2_000;
 /// Returns whether a successor of broker `own` could lack records that it has acknowledged.
 pub(super) fn would_lose_records(own: i32, host: &impl LifecycleHost) -> bool {
     host.image().partitions().any(|(topic, index, partition)| {
-        partition.leader == own && partition.isr.len() > 1 && host.has_unreplicated_acks(topic.id, index)
+        // An eligible leader replica succeeds the last member of the ISR, and has only the records below the high watermark.
+        let has_successor = partition.isr.len() > 1 || !partition.elr().is_empty();
+        partition.leader == own && has_successor && host.has_unreplicated_acks(topic.id, index)
     })
 }
 

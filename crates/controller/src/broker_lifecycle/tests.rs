@@ -49,6 +49,10 @@ struct Broker {
 
 impl Broker {
     fn starting() -> Broker {
+        Broker::with_isr(vec![1, 2], Vec::new())
+    }
+
+    fn with_isr(isr: Vec<i32>, elr: Vec<i32>) -> Broker {
         let mut delta = Delta::default();
         for broker_id in [1, 2] {
             let broker = RegisterBrokerRecord {
@@ -63,12 +67,12 @@ impl Broker {
         let topic_id = Uuid::from_u128(9);
         delta.replay(&TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
         let (replicas, directories) = (vec![1, 2], vec![DIRS[0], Uuid::from_u128(201)]);
-        let isr = replicas.clone();
         let partition = PartitionRecord {
             partition_id: 0,
             topic_id,
             replicas,
             isr,
+            eligible_leader_replicas: Some(elr),
             leader: 1,
             directories,
             ..Default::default()
@@ -260,5 +264,17 @@ fn no_leadership_is_given_up_before_the_isr_has_the_acknowledged_records() {
         broker.host.has_unreplicated_acks = !is_replicated;
         while !broker.heartbeat(true).want_shut_down {}
         assert_eq!(broker.now_ms - began_ms, if is_replicated { 100 } else { 10_000 });
+    }
+}
+
+#[test]
+fn the_last_member_of_the_isr_waits_for_an_eligible_leader_replica() {
+    for (elr, waits) in [(vec![2], true), (Vec::new(), false)] {
+        let mut broker = Broker::with_isr(vec![1], elr);
+        broker.register(ErrorCode::None);
+        broker.heartbeat(true);
+        broker.host.has_unreplicated_acks = true;
+        broker.lifecycle.begin_shutdown(broker.now_ms);
+        assert_eq!(broker.heartbeat(true).want_shut_down, !waits);
     }
 }
