@@ -1,6 +1,7 @@
 //! Fuzzes log recovery: opens a log directory with arbitrary files after a clean or unclean shutdown, then
 //! reads, appends, closes and reopens the log.
 
+use std::collections::HashMap;
 use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use std::sync::Arc;
 use ottla_log::fs::{Disk, OpenMode, SimDisk};
 use ottla_log::map::Windows;
 use ottla_log::{
-    CheckpointKind, DirOptions, Handles, LeaderAppend, Log, LogConfig, LogDir, OpenOptions, PartitionDir,
-    ReadUpTo,
+    CheckpointKind, DirOptions, Error, Handles, LeaderAppend, Log, LogConfig, LogDir, OpenOptions,
+    PartitionDir, ReadUpTo,
 };
 use ottla_records::builder::{BatchBuilder, NewRecord};
 use ottla_records::validate::{Rules, produced};
@@ -31,6 +32,7 @@ pub fn log_files(input: &[u8]) {
     for dir in [DIRECTORY, "/data/t-0"] {
         disk.create_dir(Path::new(dir)).expect("an empty disk takes a directory");
     }
+    let mut lengths = HashMap::new();
     for (kind, base, bytes) in pack::files(files) {
         let path = Path::new(DIRECTORY).join(pack::path(kind, base));
         let mut bytes = bytes.to_vec();
@@ -39,6 +41,7 @@ pub fn log_files(input: &[u8]) {
         }
         let file = disk.open(&path, OpenMode::Replace).expect("a file can be made");
         file.write_at(&mut [IoSlice::new(&bytes)], 0).expect("a file can be written");
+        lengths.insert(path, bytes.len() as u64);
     }
     let dir = open_directory(&disk);
     let _ = dir.meta_properties();
@@ -66,8 +69,17 @@ pub fn log_files(input: &[u8]) {
     if log.close().is_err() {
         return;
     }
+    // The first start has not read the batches that it took for durable, so the second can still find damage in them.
+    let has_unread = clean || options.recovery_point > 0;
+    let is_input = |path: &Path, position: u64| {
+        path.extension().is_some_and(|e| e == "log")
+            && lengths.get(path).is_some_and(|length| position < *length)
+    };
     let again = OpenOptions { clean: true, recovery_point: end, log_start: start, ..options };
-    let (log, _) = Log::open(&dir, &partition, &again).expect("a log that was closed can be opened");
+    let (log, _) = match Log::open(&dir, &partition, &again) {
+        Err(Error::Corrupt { path, position, .. }) if has_unread && is_input(&path, position) => return,
+        result => result.expect("a log that was closed can be opened"),
+    };
     assert_eq!(
         (log.log_start(), log.log_end()),
         (start, end),
