@@ -18,6 +18,9 @@ use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::storage::nonblocking::{RequestError, Retry};
 
+/// How long the leader's own checkpoint may take beyond the request's timeout, which is meant for the followers and may be zero.
+const CHECKPOINT_WAIT: Duration = Duration::from_secs(10);
+
 /// A deletion that waits until it is durable on every replica that could be elected.
 struct DelayedDeleteRecords {
     partition: Arc<Partition>,
@@ -67,6 +70,9 @@ pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, Clos
                 });
             });
             let now = Instant::now();
+            let is_extended =
+                now >= deadline && !waiting.iter().all(|it| it.partition.deletion_awaits_follower(it.offset));
+            let deadline = if is_extended { deadline + CHECKPOINT_WAIT } else { deadline };
             if waiting.is_empty() || now >= deadline {
                 for waits in &waiting {
                     response.topics[waits.topic].partitions[waits.at].error_code =

@@ -127,6 +127,12 @@ impl Partition {
         Ok(self.lock_for_request()?.replica.deletion_progress(offset)?)
     }
 
+    /// Returns whether a deletion up to `offset` is known to wait for a follower, and not only for this broker's disk.
+    pub(crate) fn deletion_awaits_follower(&self, offset: i64) -> bool {
+        let Some(state) = self.state.try_lock() else { return false };
+        state.replica.leader().is_some_and(|leader| leader.electable_log_start() < offset)
+    }
+
     /// Raises the log start offset and returns the new one; -1 means the high watermark. The checkpoint and
     /// the followers catch up later (see [`Partition::deletion_progress`]).
     pub(crate) fn delete_records(self: &Arc<Self>, offset: i64) -> Result<i64, RequestError> {

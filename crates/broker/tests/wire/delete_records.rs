@@ -23,6 +23,20 @@ fn earliest(client: &mut Client, topic: &str) -> i64 {
 }
 
 #[test]
+fn a_deletion_without_followers_needs_no_timeout() {
+    let server = Server::start().with_topic("t", 1);
+    let mut client = server.client();
+    for offset in 1..=5 {
+        client.append("t", 0, batch(&["x"]));
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+        let response = client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 0 });
+        let actual = &response.topics[0].partitions[0];
+        assert_eq!((actual.error_code, actual.low_watermark), (0, offset));
+    }
+}
+
+#[test]
 fn records_are_deleted_up_to_an_offset() {
     let server = Server::start();
     server.topic("t", 1, &[]);
