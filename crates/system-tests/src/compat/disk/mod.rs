@@ -157,7 +157,8 @@ fn no_complaint(log: &str, end: End) -> Result<()> {
         // data.
         let is_early =
             line.contains("Unexpected error handling request") && next.contains("NotControllerException");
-        !expected && !is_early && always.iter().chain(stopped).any(|word| line.contains(word))
+        let is_busy = line.contains("Exceptionally slow controller event");
+        !expected && !is_early && !is_busy && always.iter().chain(stopped).any(|word| line.contains(word))
     };
     let next = log.lines().skip(1).chain([""]);
     let found: Vec<&str> = log.lines().zip(next).filter(bad).map(|(line, _)| line).take(5).collect();
