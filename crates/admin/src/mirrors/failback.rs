@@ -101,9 +101,14 @@ pub struct Failback {
 }
 
 /// Returns why a log cannot be cut at `cut` and continued.
-fn obstacle(cut: i64, replicas: &[Report]) -> Option<&'static str> {
+///
+/// `aborted_from` is where the transactions begin that the new primary has aborted across the cut. If the tail has committed one,
+/// compaction may have removed the values that it replaced.
+fn obstacle(cut: i64, aborted_from: Option<i64>, replicas: &[Report]) -> Option<&'static str> {
     if replicas.iter().any(|it| it.min_truncation > cut) {
         Some("was compacted or uploaded beyond the cut")
+    } else if aborted_from.is_some_and(|first| replicas.iter().any(|it| it.min_truncation > first)) {
+        Some("may have been compacted with a transaction that the failover has aborted")
     } else if replicas.iter().any(|it| it.log_start > cut) {
         Some("has lost a part of its tail to retention")
     } else {
@@ -250,7 +255,10 @@ impl Failback {
         for (name, topic) in &topics {
             let mut planned =
                 FailbackTopic { name: name.clone(), note: self.staleness(name), ..FailbackTopic::default() };
-            let mut partitions = Vec::new();
+            let (primary, mut partitions) = (&self.primary_topics[name], Vec::new());
+            // A tiered topic may not fit on any disk, and is never compacted.
+            let [was_tiered, is_tiered] = [topic, primary]
+                .map(|it| it.configs.get("remote.storage.enable").is_some_and(|it| it == "true"));
             for partition in 0..topic.partitions {
                 let id = PartitionId::new(name.as_str(), partition);
                 let (Some(leader), Some(replicas)) = (leaders.get(&id), replicas.get(&id)) else {
@@ -258,23 +266,24 @@ impl Failback {
                 };
                 let at = TopicPartition::new(name.as_str(), partition);
                 let cut = plan.cuts[&at];
-                planned.note = planned.note.or(obstacle(cut, replicas).map(|why| format!("{id} {why}")));
-                partitions.push((at, cut, leader));
+                let (primary_start, mut aborted) = (starts.get(&at).copied().unwrap_or(cut), BTreeMap::new());
+                if leader.log_start.max(primary_start) < cut && cut < leader.end_offset {
+                    let log = Log { cluster: self.primary.clone(), at, topic_id: primary.id };
+                    aborted = log.aborted_across(cut).await?;
+                }
+                let aborted_from = aborted.values().min().copied().filter(|_| !was_tiered);
+                planned.note =
+                    planned.note.or(obstacle(cut, aborted_from, replicas).map(|why| format!("{id} {why}")));
+                partitions.push((partition, cut, leader, primary_start, aborted));
             }
             planned.is_copied_again = planned.note.is_some();
-            let primary = &self.primary_topics[name];
-            // A tiered topic may not fit on any disk, and is never compacted.
-            let is_tiered = primary.configs.get("remote.storage.enable").is_some_and(|it| it == "true");
-            for (at, cut, leader) in partitions {
-                let (partition, primary_start) = (at.partition, starts.get(&at).copied().unwrap_or(cut));
+            for (partition, cut, leader, primary_start, mut aborted) in partitions {
                 let head = head(leader.log_start, cut, primary_start, planned.is_copied_again && !is_tiered);
                 let (from, to, unsaved) =
                     (cut.max(leader.log_start), leader.end_offset, head.end.max(head.start));
                 if from < to {
-                    let mut aborted = BTreeMap::new();
-                    if unsaved < cut {
-                        let log = Log { cluster: self.primary.clone(), at, topic_id: primary.id };
-                        aborted = log.aborted_across(cut).await?;
+                    if unsaved >= cut {
+                        aborted.clear();
                     }
                     let aborted_from = aborted.values().min().map(|first| unsaved.max(*first));
                     planned.tails.push(Tail { partition, from, to, aborted_from, aborted });
@@ -570,9 +579,11 @@ mod tests {
             (report.log_start, report.min_truncation) = (log_start, min_truncation);
             report
         };
-        assert_eq!(obstacle(7, &[report(0, 0), report(7, 7)]), None);
-        assert!(obstacle(7, &[report(0, 0), report(0, 8)]).is_some());
-        assert!(obstacle(7, &[report(8, 0), report(0, 0)]).is_some());
+        assert_eq!(obstacle(7, None, &[report(0, 0), report(7, 7)]), None);
+        assert!(obstacle(7, None, &[report(0, 0), report(0, 8)]).is_some());
+        assert_eq!(obstacle(7, Some(4), &[report(0, 0), report(0, 4)]), None);
+        assert!(obstacle(7, Some(4), &[report(0, 0), report(0, 5)]).is_some());
+        assert!(obstacle(7, None, &[report(8, 0), report(0, 0)]).is_some());
     }
 
     #[test]

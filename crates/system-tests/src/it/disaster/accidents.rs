@@ -18,7 +18,7 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 18] = [
+    let tests: [(&str, &str, Test); 19] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
@@ -59,6 +59,11 @@ pub fn run(tally: &mut Tally, _: System) {
             "defaults",
             "a mirror's promoted topics have the source's retention, whatever the defaults",
             switches::retention,
+        ),
+        (
+            "replaced",
+            "a mirror's failback restores a value that an aborted transaction has replaced",
+            switches::replaced_value,
         ),
         ("outdated", "a mirror fails over with an outdated topic only on request", switches::outdated_topic),
     ];

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::{ensure_values, write, write_topic};
+use crate::batch::{self, Batch};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::disaster::drill::{self, MIRROR, at};
@@ -164,6 +165,35 @@ pub fn open_transaction(lab: &Lab) -> Result<()> {
     wait_for("the end of the freeze", || write(&old, "orders", &["unfenced"]))?;
     lab.succeeds(&failback(&old, &new))?;
     ensure_saved(lab, "orders-0", &["committed", "unfenced"])
+}
+
+pub fn replaced_value(lab: &Lab) -> Result<()> {
+    let [old, new] = [lab.cluster("old", Software::Ottla, 1)?, lab.cluster("new", Software::Ottla, 1)?];
+    let settings = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    workload::create_topic(&old, "table", 1, &settings)?;
+    let keyed = |value: &[u8]| Batch::of(batch::keyed_record(b"key", value), 1);
+    workload::append(&old, "table", 0, &keyed(b"committed"))?;
+    drill::create_mirror(lab, &old, &new)?;
+    drill::wait_for_mirror(lab, &new)?;
+    let mut client = log::leader(&old, "table", 0)?;
+    let transaction = client.begin_transaction("late", "table")?;
+    let batch = Batch {
+        attributes: 0x10,
+        producer: (transaction.producer_id, transaction.epoch, 0),
+        ..keyed(b"late")
+    };
+    client.produce_in(&transaction, "table", &batch.bytes())?;
+    drill::wait_for_mirror(lab, &new)?;
+    lab.succeeds(&(command("failover", &new) + " --yes"))?;
+
+    // The marker begins a segment, so the old source compacts exactly up to the cut.
+    client.end_transaction(&transaction, true)?;
+    wait_for("the log cleaner", || ensure_values(&old, "table", &["late"]))?;
+    lab.succeeds(&failback(&old, &new))?;
+    drill::wait_for_mirror(lab, &old)?;
+    lab.succeeds(&(command("promote", &old) + " --yes"))?;
+    ensure_saved(lab, "table-0", &["late"])?;
+    ensure_values(&old, "table", &["committed"])
 }
 
 pub fn retention(lab: &Lab) -> Result<()> {
