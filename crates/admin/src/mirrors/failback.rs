@@ -14,6 +14,7 @@ use ottla_import::command::{Command, Report, Request, Verdict};
 use ottla_import::{ImportState, PartitionId, Phase, TopicChange};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
 use super::definition::owner;
 use super::groups::{self, Group};
@@ -441,7 +442,7 @@ impl Failback {
             Some((_, true)) => self.old.pause_mirror(&self.name, limit).await?,
             earlier => {
                 if let Some((mirror, _)) = earlier {
-                    self.old.delete_topic_by_id(mirror.log.topic_id).await?;
+                    self.delete(mirror.log.topic_id).await?;
                 }
                 self.old
                     .create_mirror_topic(&self.name, &self.reverse, Some(self.release.time_ms), false)
@@ -506,10 +507,18 @@ impl Failback {
             let change = TopicChange::new(id, state(name, Phase::Truncating), state(name, next));
             self.destination.change_topic(name, &change).await?;
             if topic.is_copied_again {
-                self.old.delete_topic_by_id(id).await?;
+                self.delete(id).await?;
             }
         }
         Ok(plan)
+    }
+
+    /// Deletes a topic of the old source. If the request is retried, its first attempt may have done that.
+    async fn delete(&self, topic_id: Uuid) -> Result<()> {
+        match self.old.delete_topic_by_id(topic_id).await {
+            Err(why) if why.is(ErrorCode::UnknownTopicId) => Ok(()),
+            result => result,
+        }
     }
 
     /// Repeats each request until its report is as wanted.
