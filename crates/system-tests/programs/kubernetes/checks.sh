@@ -426,9 +426,11 @@ ipv6_only() {
 }
 
 upgrade_to_dual_stack() {
-  local address addresses
+  local address addresses tag
   tar -xf released.tar --no-same-owner
-  helm install kafka ./released --wait --timeout 15m
+  # The sandbox has only this build's image, whose tag is not the released chart's default.
+  tag=$(sed -n 's/^appVersion: //p' "$CHART/Chart.yaml")
+  helm install kafka ./released --set-string "image.tag=$tag" --wait --timeout 15m
   settled kafka
   on_first_node ottla topic create orders -p 3
   echo hello | kcat -b kafka:9092 -P -t orders
