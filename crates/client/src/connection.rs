@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::io::{self, Outgoing, Pending};
 use crate::pending_response::PendingResponse;
 use crate::security::{AuthenticationFailure, Protected, Security};
 use crate::tasks::Boxed;
-use crate::{CallError, CloseReason, ConnectError};
+use crate::{CallError, CloseReason, ConnectError, SocketProbe};
 
 /// The capacity of the send queue. Callers wait when it is full.
 const OUTGOING: usize = 256;
@@ -92,6 +93,7 @@ struct Inner {
     ended: watch::Receiver<Option<CloseReason>>,
     close: Arc<Notify>,
     versions: Versions,
+    probe: Option<SocketProbe>,
 }
 
 impl fmt::Debug for Connection {
@@ -151,6 +153,9 @@ impl Connection {
             };
             let address = stream.peer_addr().map_err(|error| io_error(host, port, &error))?;
             let local_address = stream.local_addr().map_err(|error| io_error(host, port, &error))?;
+            let probed = security.is_probed().then(|| stream.as_fd().try_clone_to_owned().map(Arc::new));
+            let probed = probed.transpose().map_err(|error| io_error(host, port, &error))?;
+            let probe = probed.as_ref().map(|socket| SocketProbe(Arc::downgrade(socket)));
             let (stream, lifetime_ms) =
                 match timeout_at(deadline, security.enter(stream, host, &options.client_id)).await {
                     Ok(entered) => entered.map_err(|error| io_error(host, port, &error))?,
@@ -165,6 +170,7 @@ impl Connection {
                 ended: ended_sender,
                 close: close.clone(),
                 lifetime_ms,
+                probed,
             };
             if let Some(gate) = security.gate() {
                 let (shut, close, mut over) = (gate.becomes(false), close.clone(), ended.clone());
@@ -195,6 +201,7 @@ impl Connection {
                 ended,
                 close,
                 versions: Versions::default(),
+                probe,
             };
             let first = Connection(Arc::new(inner));
             inner = match timeout_at(deadline, handshake::handshake(&first)).await {
@@ -217,6 +224,11 @@ impl Connection {
     /// Returns the local address.
     pub fn local_address(&self) -> SocketAddr {
         self.0.local_address
+    }
+
+    /// Returns the probe of the socket, if the connection was opened with [`Security::probed`].
+    pub fn probe(&self) -> Option<SocketProbe> {
+        self.0.probe.clone()
     }
 
     /// Whether both are the same connection.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,6 +115,8 @@ pub(crate) struct Lifecycle {
     pub(crate) close: Arc<tokio::sync::Notify>,
     /// The SASL session lifetime; 0 means unlimited.
     pub(crate) lifetime_ms: i64,
+    /// The descriptor that a probe uses. It ends with the task.
+    pub(crate) probed: Option<Arc<OwnedFd>>,
 }
 
 /// Runs a connection until all senders of `outgoing` are dropped, it is closed explicitly, or the socket
@@ -121,7 +124,7 @@ pub(crate) struct Lifecycle {
 pub(crate) async fn run<I: AsyncRead + Unpin, O: AsyncWrite + Unpin>(
     (input, output): (I, O),
     outgoing: mpsc::Receiver<Outgoing>,
-    Lifecycle { pending, ended, close, lifetime_ms }: Lifecycle,
+    Lifecycle { pending, ended, close, lifetime_ms, probed }: Lifecycle,
     max_frame_bytes: usize,
 ) {
     let reason = tokio::select! {
@@ -134,6 +137,7 @@ pub(crate) async fn run<I: AsyncRead + Unpin, O: AsyncWrite + Unpin>(
             CloseReason::Ended
         }
     };
+    drop(probed);
     pending.close(&reason);
     ended.send_replace(Some(reason));
 }

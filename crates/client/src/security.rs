@@ -48,6 +48,7 @@ const MAX_RESPONSE_BYTES: usize = 512 << 10;
 pub struct Security {
     protection: Option<Arc<Protection>>,
     gate: Option<Gate>,
+    is_probed: bool,
 }
 
 struct Protection {
@@ -116,7 +117,7 @@ impl Security {
         }
         let tls = if protocol.uses_tls() { Some(RwLock::new(connector(get)?)) } else { None };
         let login = if protocol.uses_sasl() { Some(Login::load(get)?) } else { None };
-        Ok(Security { protection: Some(Arc::new(Protection { tls, login })), gate: None })
+        Ok(Security { protection: Some(Arc::new(Protection { tls, login })), ..Security::default() })
     }
 
     /// Reloads the key stores for certificate rotation. It affects new connections of this value and its
@@ -150,6 +151,16 @@ impl Security {
         Security { gate: Some(gate), ..self }
     }
 
+    /// Gives connections a [probe](crate::Connection::probe), which takes a second file descriptor.
+    #[must_use]
+    pub fn probed(self) -> Security {
+        Security { is_probed: true, ..self }
+    }
+
+    pub(crate) fn is_probed(&self) -> bool {
+        self.is_probed
+    }
+
     pub(crate) fn gate(&self) -> Option<&Gate> {
         self.gate.as_ref()
     }
@@ -175,7 +186,7 @@ impl Security {
         let (user, password) = (latin1(user.as_bytes()), latin1(password.as_bytes()));
         let login = Some(Login::Password { mechanism: *mechanism, user, password, by_token: *by_token });
         let tls = protection.tls.as_ref().map(|tls| RwLock::new(tls.read().clone()));
-        Some(Security { protection: Some(Arc::new(Protection { tls, login })), gate: self.gate.clone() })
+        Some(Security { protection: Some(Arc::new(Protection { tls, login })), ..self.clone() })
     }
 
     /// Runs the TLS handshake and SASL authentication. Also returns the session lifetime in milliseconds; 0

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use ottla_client::{Backoff, CallError, Options, Peer, PeerEvent, Peers, Security};
+use ottla_client::{Backoff, CallError, Connection, Options, Peer, PeerEvent, Peers, Security, SocketProbe};
 use ottla_protocol::wire::Request;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_quorum::Handle;
@@ -48,7 +48,9 @@ struct Shared {
     lead: LeadershipWatch,
     peers: Peers,
     /// Changes whenever a connection breaks.
-    breaks: watch::Receiver<()>,
+    breaks: watch::Sender<()>,
+    /// The connection of the last successful heartbeat; `None` if that went to this node's own controller.
+    heartbeat_socket: Mutex<Option<SocketProbe>>,
     /// The timeout of one attempt (`controller.socket.timeout.ms`).
     request_timeout: Duration,
     runtime: tokio::runtime::Handle,
@@ -105,8 +107,9 @@ impl Channel {
         })?;
         let request_timeout = options.request_timeout;
         let logger = ConnectionLogger { own_id, last: Mutex::default() };
-        let way = (options, security);
-        let (broken, breaks) = watch::channel(());
+        let way = (options, security.probed());
+        let breaks = watch::Sender::new(());
+        let broken = breaks.clone();
         let on_event = move |peer: &Peer, event: &PeerEvent| {
             if matches!(event, PeerEvent::Broken(_)) {
                 broken.send_replace(());
@@ -121,6 +124,7 @@ impl Channel {
             lead,
             peers,
             breaks,
+            heartbeat_socket: Mutex::default(),
             request_timeout,
             runtime: handle,
             listener,
@@ -206,7 +210,18 @@ impl Channel {
 
     /// Subscribes to the loss of connections to controllers.
     pub(super) fn breaks(&self) -> watch::Receiver<()> {
-        self.0.breaks.clone()
+        self.0.breaks.subscribe()
+    }
+
+    /// Returns the connection of the last heartbeat that had a response.
+    pub(super) fn heartbeat_socket(&self) -> Option<SocketProbe> {
+        self.0.heartbeat_socket.lock().clone()
+    }
+
+    fn note_response<R: Request>(&self, connection: Option<&Connection>) {
+        if ApiKey::from_i16(R::KEY) == Some(ApiKey::BrokerHeartbeat) {
+            *self.0.heartbeat_socket.lock() = connection.and_then(Connection::probe);
+        }
     }
 
     /// Returns the controller listener's name.
@@ -273,7 +288,7 @@ impl Channel {
             let (request, origin) = (request.clone(), Origin { version: R::VERSION, own_process: true });
             let decided = self.decide(move |cx| request.decide(cx, origin));
             return match tokio::time::timeout(attempts.left(), decided).await {
-                Ok(result) => result.map(|(response, _)| response),
+                Ok(result) => result.map(|(response, _)| response).inspect(|_| self.note_response::<R>(None)),
                 Err(_) => Err(Unavailable::TimedOut),
             };
         }
@@ -326,12 +341,13 @@ impl Channel {
             }
             Err(error) => Err(error),
         };
-        result.map_err(|error| {
+        result.inspect(|_| self.note_response::<R>(Some(&connection))).map_err(|error| {
             debug!("[NodeToControllerChannelManager id={}] {}: {error}", self.0.own_id, R::NAME);
             match error {
                 CallError::Timeout(_) => {
                     // Drop the connection, so that a late response is discarded.
                     self.0.peers.forget(&leader);
+                    self.0.breaks.send_replace(());
                     Unavailable::TimedOut
                 }
                 _ => incompatibility(R::NAME, &leader, &error).unwrap_or(Unavailable::NotController),

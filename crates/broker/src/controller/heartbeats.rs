@@ -128,6 +128,7 @@ impl Heartbeats {
                 self.update(|lifecycle, now_ms, broker| {
                     lifecycle.handle_response(now_ms, id, response, broker)
                 });
+                replicas.brokers().controller_contact.set(channel.heartbeat_socket());
             }
         }
     }

@@ -21,6 +21,7 @@ use uuid::Uuid;
 use crate::alarms::Alarms;
 use crate::metadata::deletions::RecordedDeletions;
 use crate::partition::Partition;
+use crate::partition::controller_contact::ControllerContact;
 use crate::partition::fetch_queue::FetchQueue;
 use crate::partition::log_start::LogStartQueues;
 use crate::partition::tier::RemoteTier;
@@ -75,6 +76,7 @@ pub(crate) struct BrokerRegistry {
     tier: OnceLock<Weak<dyn RemoteTier>>,
     pub(crate) alarms: Alarms,
     pub(crate) deletions: RecordedDeletions,
+    pub(crate) controller_contact: ControllerContact,
 }
 
 /// An ISR shrink or expansion that a partition leader proposes.
@@ -126,6 +128,7 @@ impl BrokerRegistry {
             has_current_metadata: AtomicBool::new(false),
             producer_order: Mutex::default(),
             tier: OnceLock::new(),
+            controller_contact: ControllerContact::default(),
             alarms: Alarms::default(),
             deletions: RecordedDeletions::default(),
         })

@@ -11,6 +11,7 @@ pub(crate) mod broker_registry;
 pub(crate) mod catching_up;
 mod compact;
 mod conditional_append;
+mod controller_contact;
 pub(crate) mod delayed_produce;
 pub(crate) mod fetch_queue;
 mod flush;

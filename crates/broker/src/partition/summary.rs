@@ -213,7 +213,8 @@ impl Partition {
     }
 
     pub(super) fn has_lease(&self) -> bool {
-        self.brokers.now_ms() < self.io.load().lease_until_ms()
+        let now_ms = self.brokers.now_ms();
+        now_ms < self.io.load().lease_until_ms() && self.brokers.controller_contact.is_open(now_ms)
     }
 
     /// Returns whether the records of `leader_epoch` before offset `end` may be acknowledged although no follower has them,

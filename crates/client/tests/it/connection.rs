@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::script::{frame, listen, serve};
 use bytes::Bytes;
 use ottla_client::{
-    Backoff, CallError, CloseReason, ConnectError, Connection, Options, Peer, PeerEvent, Peers,
+    Backoff, CallError, CloseReason, ConnectError, Connection, Options, Peer, PeerEvent, Peers, Security,
 };
 use ottla_protocol::ApiKey;
 use ottla_protocol::frame::RequestHead;
@@ -275,4 +275,42 @@ async fn the_last_clone_closes_the_connection() {
     assert!(!clone.is_closed());
     drop(clone);
     tokio::time::timeout(Duration::from_secs(60), server).await.expect("the socket is closed").unwrap();
+}
+
+#[tokio::test]
+async fn a_probe_sees_the_end_of_a_connection_before_its_task_does() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (port, security) = (listener.local_addr().unwrap().port(), Security::default().probed());
+    let open = || async {
+        let accept = async {
+            let stream = listener.accept().await.unwrap().0;
+            let socket = socket2::SockRef::from(&stream).try_clone().unwrap();
+            let script =
+                Arc::new(|head: &RequestHead<'_>, _: &[u8]| Some(vec![frame(head, &versions((0, 9)))]));
+            (socket, tokio::spawn(serve(stream, script)))
+        };
+        let options = options();
+        let (connection, (socket, server)) =
+            tokio::join!(Connection::secured("127.0.0.1", port, &options, &security), accept);
+        (connection.unwrap(), socket, server)
+    };
+    let (connection, socket, _) = open().await;
+    let (probe, start) = (connection.probe().unwrap(), Instant::now());
+    socket.send(&[0]).unwrap();
+    std::thread::sleep(Duration::from_millis(10));
+    assert!(probe.is_open(), "unread data is no end");
+    socket.shutdown(std::net::Shutdown::Write).unwrap();
+    // The runtime has one thread, so the connection's task cannot run meanwhile.
+    while probe.is_open() {
+        assert!(start.elapsed() < Duration::from_secs(60), "the probe has missed the FIN");
+    }
+    assert!(!connection.is_closed());
+    connection.closed().await;
+    assert!(!probe.is_open());
+
+    let (connection, _socket, server) = open().await;
+    let probe = connection.probe().unwrap();
+    drop(connection);
+    tokio::time::timeout(Duration::from_secs(60), server).await.expect("the socket is closed").unwrap();
+    assert!(!probe.is_open());
 }

@@ -186,6 +186,11 @@ async fn acks_1_waits_for_the_isr_or_the_lease() {
     let renewed = unleased();
     io.set_lease_until_ms(i64::MAX);
     assert_eq!(renewed.await, Ok(()));
+    let contact = &leader.brokers.controller_contact;
+    contact.set(Some(ottla_client::SocketProbe::default()));
+    std::thread::sleep(Duration::from_millis(10));
+    assert!(produce().is_some(), "the lease has ended with its connection");
+    contact.set(None);
     let deposed = unleased();
     assert!(!leader.has_unreplicated_acks(), "the last record is not acknowledged");
     let _resignation = leader.begin_resignation();
