@@ -2,10 +2,14 @@
 
 use ottla_base::uuid_text;
 use ottla_config::topic::mirror as keys;
+use ottla_import::{ImportState, Phase};
 use serde::{Deserialize, Serialize};
 
-use crate::capture::TopicFilter;
+use crate::capture::{SCHEMAS_TOPIC, TopicFilter};
 use crate::{Error, Result};
+
+/// A setting has at most 32,767 bytes, and a topic's name 249.
+const MAX_RECOPIED: usize = 50;
 
 /// The definition of a mirror. It has no `Debug`, because a broker's copy has the source's secrets.
 #[derive(Clone, PartialEq, Eq)]
@@ -32,6 +36,9 @@ pub(super) struct Target {
     /// The time at which the topics that a failback hands over were equal to the source's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) current_at_ms: Option<i64>,
+    /// The topics that a failback has deleted in order to copy them again.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) recopied: Vec<String>,
     /// Set once a promotion has begun to add ACLs: the topics that had the same ACL before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) denied_before: Option<Vec<String>>,
@@ -66,6 +73,14 @@ impl ReleaseRequest {
 }
 
 impl Target {
+    /// Keeps at most [`MAX_RECOPIED`] names, with the schemas first.
+    pub(super) fn add_recopied(&mut self, names: Vec<&str>) {
+        self.recopied.extend(names.into_iter().map(str::to_owned));
+        self.recopied.sort_unstable_by(|a, b| (a != SCHEMAS_TOPIC, a).cmp(&(b != SCHEMAS_TOPIC, b)));
+        self.recopied.dedup();
+        self.recopied.truncate(MAX_RECOPIED);
+    }
+
     pub(super) fn text(&self) -> String {
         serde_json::to_string(self).expect("MIRROR-1 a target has only strings and numbers")
     }
@@ -105,6 +120,18 @@ impl Definition {
         TopicFilter::new(self.topics.as_deref(), self.exclude.as_deref())
     }
 
+    /// Returns whether the mirror may still create a copy with this name. An invalid pattern counts as the default one.
+    ///
+    /// `states` are the import states of the cluster's topics. They show that a requested release was refused.
+    pub fn reserves<'a>(&self, topic: &str, states: impl Iterator<Item = &'a str>) -> bool {
+        let mut states = states.filter_map(|text| text.parse::<ImportState>().ok());
+        let is_copy = |it: ImportState| {
+            matches!(it.phase, Phase::Truncating | Phase::Copying) && it.owner == owner(&self.name)
+        };
+        self.filter().unwrap_or_default().matches(topic)
+            && (self.target.as_ref().is_none_or(|target| target.release.is_none()) || states.any(is_copy))
+    }
+
     /// Returns whether an agent that runs with this definition can go on with `other`.
     pub(super) fn is_same_work(&self, other: &Definition) -> bool {
         let work = |it: &Definition| it.target.as_ref().map(|target| (target.paused, target.release.clone()));
@@ -139,6 +166,37 @@ mod tests {
         for text in ["paused", r#"{"later":1}"#, r#"{"release":{}}"#] {
             assert!(with(keys::TARGET, text).target().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn the_selected_names_are_reserved_until_the_release() {
+        let mirror = with(keys::EXCLUDE, "own-.*");
+        let reserved =
+            ["orders", "own-1", "__consumer_offsets"].map(|it| mirror.reserves(it, std::iter::empty()));
+        assert_eq!(reserved, [true, false, false]);
+        assert!(with(keys::TARGET, "unreadable").reserves("orders", std::iter::empty()));
+
+        let release = Some(ReleaseRequest::new(ReleaseOptions::default(), false));
+        let requested = with(keys::TARGET, &Target { release, ..Target::default() }.text());
+        let states =
+            [(Phase::Copying, "mirror.dr"), (Phase::Frozen, "mirror.dr"), (Phase::Copying, "mirror.other")];
+        let states =
+            states.map(|(phase, owner)| ImportState::new(phase, owner, uuid_text::random()).to_string());
+        assert_eq!(
+            states.map(|it| requested.reserves("orders", [it.as_str()].into_iter())),
+            [true, false, false]
+        );
+    }
+
+    #[test]
+    fn the_names_of_recopied_topics_fit_into_a_setting() {
+        let (mut target, names) =
+            (Target::default(), Vec::from_iter((0..500).map(|it| format!("{it:0249}"))));
+        for _ in 0..2 {
+            target.add_recopied(names.iter().map(String::as_str).chain([SCHEMAS_TOPIC]).collect());
+        }
+        assert_eq!(target.recopied[..2], [SCHEMAS_TOPIC, &names[0]]);
+        assert!(target.text().len() < 16_000);
     }
 
     #[test]

@@ -2,12 +2,11 @@
 //!
 //! Its progress is the import states of the old source's topics, so it continues when it is run again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ottla_base::clock::now_ms;
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_import::command::{Command, Report, Request, Verdict};
@@ -20,7 +19,9 @@ use super::definition::owner;
 use super::groups::{self, Group};
 use super::logs::{self, Log, epoch_ends, to_each};
 use super::plan::{Reports, Topics};
+use super::recopy::{self, Cleanup, Comparison};
 use super::records::{Release, State};
+use super::saved_offsets::SavedOffsets;
 use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, freeze, tail};
 use crate::capture::{SCHEMAS_TOPIC, TopicFilter};
 use crate::import::Destination;
@@ -28,8 +29,6 @@ use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, TopicIndex};
 
 /// How long a step waits for the replicas.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Kafka's default of `delete.retention.ms`.
-const DELETE_RETENTION_MS: i64 = 86_400_000;
 
 /// What a failback would do now.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -37,7 +36,7 @@ const DELETE_RETENTION_MS: i64 = 86_400_000;
 pub struct FailbackPlan {
     /// The topics that the failover or promotion has released, and the old source's others that the mirror selects.
     pub topics: Vec<FailbackTopic>,
-    /// The groups whose offsets are lowered.
+    /// The groups whose offsets are lowered, or committed again in a topic that is copied again.
     pub groups: Vec<String>,
     /// Those of them that return to the start of a partition, because the release has no offset for them there.
     pub restarted_groups: Vec<String>,
@@ -99,22 +98,6 @@ pub struct Failback {
     reverse: NewMirror,
     /// The old source's mirror of the same name, and whether it is the reverse mirror.
     existing: Option<(Mirror, bool)>,
-}
-
-/// Returns why a log cannot be cut at `cut` and continued.
-///
-/// `aborted_from` is where the transactions begin that the new primary has aborted across the cut. If the tail has committed one,
-/// compaction may have removed the values that it replaced.
-fn obstacle(cut: i64, aborted_from: Option<i64>, replicas: &[Report]) -> Option<&'static str> {
-    if replicas.iter().any(|it| it.min_truncation > cut) {
-        Some("was compacted or uploaded beyond the cut")
-    } else if aborted_from.is_some_and(|first| replicas.iter().any(|it| it.min_truncation > first)) {
-        Some("may have been compacted with a transaction that the failover has aborted")
-    } else if replicas.iter().any(|it| it.log_start > cut) {
-        Some("has lost a part of its tail to retention")
-    } else {
-        None
-    }
 }
 
 /// Returns the offsets before `cut` that must be saved. The reverse mirror deletes those below the primary's log start offset. A
@@ -253,9 +236,19 @@ impl Failback {
             FailbackPlan { cuts: self.common_prefixes(&leaders).await?, ..FailbackPlan::default() };
         let shared = plan.cuts.iter().filter(|(_, cut)| **cut > 0).map(|(at, _)| at.clone());
         let starts = logs::starts(&self.primary, shared).await?;
+        let own_cleanups = Cleanup::of(&self.old.cluster, topics.keys().cloned().collect()).await?;
+        let cleanups = Cleanup::of(&self.primary, topics.keys().cloned().collect()).await?;
+        let mut shortened = starts.clone();
+        shortened.retain(|at, start| {
+            let replicas = replicas.get(&PartitionId::new(at.topic.clone(), at.partition));
+            replicas.into_iter().flatten().any(|it| it.log_start > *start)
+        });
+        let unexpired = recopy::unexpired_starts(&self.primary, shortened, &cleanups).await?;
         for (name, topic) in &topics {
-            let mut planned =
-                FailbackTopic { name: name.clone(), note: self.staleness(name), ..FailbackTopic::default() };
+            let note = cleanups[name]
+                .may_lack_tombstones(self.release.time_ms)
+                .then(|| "the release is older than its delete.retention.ms".to_owned());
+            let mut planned = FailbackTopic { name: name.clone(), note, ..FailbackTopic::default() };
             let (primary, mut partitions) = (&self.primary_topics[name], Vec::new());
             // A tiered topic may not fit on any disk, and is never compacted.
             let [was_tiered, is_tiered] = [topic, primary]
@@ -269,12 +262,18 @@ impl Failback {
                 let cut = plan.cuts[&at];
                 let (primary_start, mut aborted) = (starts.get(&at).copied().unwrap_or(cut), BTreeMap::new());
                 if leader.log_start.max(primary_start) < cut && cut < leader.end_offset {
-                    let log = Log { cluster: self.primary.clone(), at, topic_id: primary.id };
+                    let log = Log { cluster: self.primary.clone(), at: at.clone(), topic_id: primary.id };
                     aborted = log.aborted_across(cut).await?;
                 }
-                let aborted_from = aborted.values().min().copied().filter(|_| !was_tiered);
-                planned.note =
-                    planned.note.or(obstacle(cut, aborted_from, replicas).map(|why| format!("{id} {why}")));
+                let comparison = Comparison {
+                    cut,
+                    aborted_from: aborted.values().min().copied().filter(|_| !was_tiered),
+                    primary_start: unexpired.get(&at).copied().unwrap_or(primary_start),
+                    replicas,
+                    own: own_cleanups[name],
+                    primary: cleanups[name],
+                };
+                planned.note = planned.note.or(comparison.obstacle().map(|why| format!("{id} {why}")));
                 partitions.push((partition, cut, leader, primary_start, aborted));
             }
             planned.is_copied_again = planned.note.is_some();
@@ -313,17 +312,6 @@ impl Failback {
         plan.removes_schemas = plan.topics.iter().any(|it| it.name == SCHEMAS_TOPIC && !it.tails.is_empty());
         self.plan_groups(&mut plan, &leaders).await?;
         Ok(plan)
-    }
-
-    /// Returns a reason if the new primary may have removed tombstones that the old source has never seen.
-    fn staleness(&self, name: &str) -> Option<String> {
-        let configs = &self.primary_topics.get(name)?.configs;
-        let kept_ms = configs
-            .get("delete.retention.ms")
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(DELETE_RETENTION_MS);
-        (configs.get("cleanup.policy")?.contains("compact") && now_ms() - self.release.time_ms > kept_ms)
-            .then(|| "the release is older than its delete.retention.ms".to_owned())
     }
 
     /// Finds the offset up to which each pair of logs is equal, as a follower does (KIP-279).
@@ -377,7 +365,11 @@ impl Failback {
         }
         let index = self.old.topic_index().await?;
         let removes_records = self.removes_records(plan, &index).await;
+        let recopied: BTreeSet<_> =
+            plan.topics.iter().filter(|it| it.is_copied_again).map(|it| it.name.clone()).collect();
         for mut group in groups::all(&self.old, &index).await? {
+            let mut kept = group.offsets.clone();
+            kept.retain(|at, _| recopied.contains(&*at.topic));
             let released = self.release.at.point.groups.get(&group.id);
             let released = |at: &TopicPartition| Some(released?.get(&*at.topic)?.get(&at.partition)?.offset);
             let (is_idle, may_restart) =
@@ -392,8 +384,10 @@ impl Failback {
                 };
                 Some(limit.min(*plan.cuts.get(at)?))
             });
+            let is_restarted = may_restart && group.offsets.keys().any(|at| released(at).is_none());
+            kept.append(&mut group.offsets);
+            group.offsets = kept;
             if !group.offsets.is_empty() {
-                let is_restarted = may_restart && group.offsets.keys().any(|at| released(at).is_none());
                 plan.groups.push(group.id.clone());
                 plan.restarted_groups.extend(is_restarted.then(|| group.id.clone()));
                 plan.active_groups.extend(group.has_members.then(|| group.id.clone()));
@@ -417,7 +411,8 @@ impl Failback {
         })?;
         let steps = async {
             let plan = self.cut(&topics, dir, limit, progress).await?;
-            self.start_mirror(limit).await.map(|()| plan)
+            self.start_mirror(limit).await?;
+            SavedOffsets::new(dir, self.release.time_ms).restore(&self.old, limit).await.map(|()| plan)
         };
         steps.await.map_err(|why| {
             Error::failed(format!(
@@ -496,6 +491,7 @@ impl Failback {
         {
             return Err(Error::failed(format!("{name} was deleted at {}", self.reverse.source)));
         }
+        self.prepare_deletions(&plan, dir).await?;
         // The offsets go first: after a failover in between, a group beyond a log's end would skip new records.
         groups::commit(&self.old, &plan.lowered).await?;
         self.settle(truncations, "removed its tail on every replica", |it| it.verdict == Verdict::Done)
@@ -511,6 +507,33 @@ impl Failback {
             }
         }
         Ok(plan)
+    }
+
+    /// Records what is needed after the topics that are copied again have been deleted, also if this command is killed.
+    async fn prepare_deletions(&self, plan: &FailbackPlan, dir: &Path) -> Result<()> {
+        let names: Vec<&str> =
+            plan.topics.iter().filter(|it| it.is_copied_again).map(|it| it.name.as_str()).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let offsets = SavedOffsets::new(dir, self.release.time_ms);
+        names.iter().try_for_each(|name| offsets.save(name, &plan.lowered))?;
+        let mut target = self.reverse_mirror(STEP_TIMEOUT).await?.unreleased_target().await?;
+        target.paused = true;
+        target.add_recopied(names);
+        self.old.set_target(&self.name, &target).await?;
+        // The resumption writes the target that it reads.
+        let until = Instant::now() + STEP_TIMEOUT;
+        while self.old.mirror(&self.name).await?.definition.target()?.recopied != target.recopied {
+            if Instant::now() > until {
+                return Err(Error::failed(format!(
+                    "the settings of the mirror {} have not reached the brokers",
+                    self.name
+                )));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Deletes a topic of the old source. If the request is retried, its first attempt may have done that.
@@ -546,7 +569,8 @@ impl Failback {
         }
     }
 
-    async fn start_mirror(&self, limit: Duration) -> Result<()> {
+    /// Waits until the old source shows the reverse mirror, and its topic has a leader.
+    async fn reverse_mirror(&self, limit: Duration) -> Result<Mirror> {
         let until = Instant::now() + limit;
         let mirror = loop {
             match self.old.mirror(&self.name).await {
@@ -557,8 +581,12 @@ impl Failback {
                 _ => sleep(POLL_INTERVAL).await,
             }
         };
-        // A new mirror's topic may have no leader yet.
         mirror.wait(limit, "started", |_| Ok(Some(()))).await?;
+        Ok(mirror)
+    }
+
+    async fn start_mirror(&self, limit: Duration) -> Result<()> {
+        let mirror = self.reverse_mirror(limit).await?;
         self.old.resume_mirror(&self.name, self.reverse.throttle, Some(&self.reverse.properties)).await?;
         mirror
             .wait(limit, "begun to copy", |status| Ok((status.state == State::Mirroring).then_some(())))
@@ -571,7 +599,7 @@ fn check_groups(plan: &FailbackPlan) -> Result<()> {
         return Ok(());
     }
     Err(Error::failed(format!(
-        "these groups need lower offsets, and still have members at the old source: {}\n    next: stop their \
+        "these groups need other offsets, and still have members at the old source: {}\n    next: stop their \
          consumers, and run the command again",
         plan.active_groups.join(", ")
     )))
@@ -580,20 +608,6 @@ fn check_groups(plan: &FailbackPlan) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn one_replica_that_cannot_be_cut_decides() {
-        let report = |log_start, min_truncation| {
-            let mut report = Report::default();
-            (report.log_start, report.min_truncation) = (log_start, min_truncation);
-            report
-        };
-        assert_eq!(obstacle(7, None, &[report(0, 0), report(7, 7)]), None);
-        assert!(obstacle(7, None, &[report(0, 0), report(0, 8)]).is_some());
-        assert_eq!(obstacle(7, Some(4), &[report(0, 0), report(0, 4)]), None);
-        assert!(obstacle(7, Some(4), &[report(0, 0), report(0, 5)]).is_some());
-        assert!(obstacle(7, None, &[report(8, 0), report(0, 0)]).is_some());
-    }
 
     #[test]
     fn what_the_primary_lacks_before_the_cut_is_saved() {

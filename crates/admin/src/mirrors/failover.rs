@@ -50,7 +50,16 @@ impl Admin {
         let copies = plan::releasable(destination.topics().await?, &owner);
         let reports = plan::inspect(&destination, &copies, &owner).await?;
         match FailoverPlan::new(&status, recorded.as_ref(), &copies, &reports, options.latest) {
-            Ok(mut plan) => plan.find_groups(self, &destination).await.map(|()| Some(plan)),
+            Ok(mut plan) => {
+                let is_incomplete = |name: &&String| {
+                    recorded
+                        .as_ref()
+                        .is_none_or(|it| !it.copies.contains_key(*name) && status.topics.contains_key(*name))
+                };
+                let recopied = mirror.definition.target().map(|it| it.recopied.clone()).unwrap_or_default();
+                plan.incomplete = recopied.iter().filter(is_incomplete).cloned().collect();
+                plan.find_groups(self, &destination).await.map(|()| Some(plan))
+            }
             Err(_) if mirror.status().await?.release_offset.is_some() => Ok(None),
             Err(error) => Err(error),
         }

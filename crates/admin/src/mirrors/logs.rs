@@ -69,7 +69,8 @@ pub(super) async fn ends(
     partitions: impl IntoIterator<Item = TopicPartition>,
     isolation: Isolation,
 ) -> Result<Offsets> {
-    list_offsets(cluster, partitions, OffsetSpec::Latest, isolation).await
+    list_offsets(cluster, partitions.into_iter().map(|at| (at, OffsetSpec::Latest)).collect(), isolation)
+        .await
 }
 
 /// Returns the log start offsets. Fails unless every partition has one.
@@ -77,16 +78,24 @@ pub(super) async fn starts(
     cluster: &Cluster,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> Result<Offsets> {
-    list_offsets(cluster, partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted).await
+    let wanted = partitions.into_iter().map(|at| (at, OffsetSpec::Earliest)).collect();
+    list_offsets(cluster, wanted, Isolation::ReadUncommitted).await
+}
+
+/// Returns the offset of each partition's first record with at least the given timestamp, or -1 if it has none.
+pub(super) async fn first_since(
+    cluster: &Cluster,
+    times: impl IntoIterator<Item = (TopicPartition, i64)>,
+) -> Result<Offsets> {
+    let wanted = times.into_iter().map(|(at, time_ms)| (at, OffsetSpec::Timestamp(time_ms))).collect();
+    list_offsets(cluster, wanted, Isolation::ReadUncommitted).await
 }
 
 async fn list_offsets(
     cluster: &Cluster,
-    partitions: impl IntoIterator<Item = TopicPartition>,
-    spec: OffsetSpec,
+    wanted: Vec<(TopicPartition, OffsetSpec)>,
     isolation: Isolation,
 ) -> Result<Offsets> {
-    let wanted: Vec<_> = partitions.into_iter().map(|at| (at, spec)).collect();
     let mut offsets = Offsets::new();
     for (at, found) in cluster.list_offsets(&wanted, isolation).await? {
         let failed = |code: ErrorCode| {

@@ -12,7 +12,9 @@ mod groups;
 mod logs;
 mod plan;
 mod promote;
+mod recopy;
 mod records;
+mod saved_offsets;
 mod source_config;
 mod tail;
 

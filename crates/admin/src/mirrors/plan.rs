@@ -33,6 +33,8 @@ pub struct FailoverPlan {
     /// The topics that the mirror stopped following before the point, with the time of their own last point. Later transactions
     /// lack their records in these topics.
     pub outdated: BTreeMap<String, i64>,
+    /// Up to 50 topics that a failback has deleted, and that are not copied again yet. Only its saved files have all their records.
+    pub incomplete: Vec<String>,
     /// The number of groups whose offsets are set.
     pub groups: usize,
     /// The groups that have members at the destination, so that their offsets cannot be set.

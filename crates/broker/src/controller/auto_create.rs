@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use super::{Client, ControllerContext, ControllerHost, Unavailable};
 use crate::metadata::topic_names;
+use crate::mirror;
 use crate::partition::ReplicaManager;
 
 /// The longest that a Metadata request waits for topics to be created.
@@ -24,7 +25,7 @@ impl ControllerHost {
     /// Auto-creates `topics` and waits until they appear in this node's metadata image. Returns each name
     /// with its error, if any.
     pub(crate) async fn auto_create(&self, topics: Vec<String>) -> Vec<(String, Option<ErrorCode>)> {
-        let config = self.replicas.config();
+        let (config, image) = (self.replicas.config(), self.replicas.image());
         let mut created = Vec::with_capacity(topics.len());
         let mut wanted: Vec<CreatableTopic> = Vec::new();
         for name in topics {
@@ -34,6 +35,9 @@ impl ControllerHost {
                 // With a client's default retention, it would lose track of remote segments. Tiered storage creates it.
                 created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
             } else if name.starts_with(ottla_config::topic::mirror::TOPIC_PREFIX) {
+                created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
+            } else if let Err(why) = mirror::check_unreserved(&image, &name) {
+                warn!("{why}");
                 created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
             } else if !wanted.iter().any(|other| other.name == name) {
                 wanted.push(creatable(&config, &name));

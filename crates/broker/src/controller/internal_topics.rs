@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use super::{Client, ControllerHost};
+use crate::mirror::check_unreserved;
 
 /// The state of an attempt to create a topic.
 enum Attempt {
@@ -79,7 +80,13 @@ impl InternalTopics {
         topics: Vec<CreatableTopic>,
         pause: Duration,
     ) {
-        let topics = self.without_imports(self.claim(topics), pause);
+        let (mut topics, image) =
+            (self.without_imports(self.claim(topics), pause), controller.replicas.image());
+        topics.retain(|topic| {
+            check_unreserved(&image, &topic.name)
+                .map_err(|why| self.settle(&topic.name, Err(why), pause))
+                .is_ok()
+        });
         if topics.is_empty() {
             return;
         }

@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use ottla_admin::mirrors::agent::{self, Host};
 use ottla_admin::mirrors::{ALLOWED_LOCATIONS, Definition};
+use ottla_base::import::STATE_KEY;
 use ottla_client::Security;
 use ottla_config::topic::mirror::TOPIC_PREFIX;
-use ottla_metadata::image::ConfigResource;
+use ottla_metadata::Image;
+use ottla_metadata::image::{ConfigResource, Topic};
 use ottla_status::recovery::MirrorStatus;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -50,6 +52,30 @@ struct Broker {
     status: Mutex<Option<MirrorStatus>>,
 }
 
+/// Returns the name and the topic of each mirror.
+fn mirrors(image: &Image) -> impl Iterator<Item = (&str, &Topic)> {
+    let topics = image.topics.iter_by_name_from(TOPIC_PREFIX);
+    topics.map_while(|topic| Some((topic.name.strip_prefix(TOPIC_PREFIX)?, &**topic)))
+}
+
+fn definition(image: &Image, name: &str, topic: &Topic) -> Definition {
+    let resource = ConfigResource::topic(&topic.name);
+    Definition::read(name, &|key| image.configs.get(&resource, key).map(str::to_owned))
+}
+
+/// Fails if a mirror may still copy a topic of this name. A topic that was created automatically would take the copy's place.
+pub(crate) fn check_unreserved(image: &Image, topic: &str) -> Result<(), String> {
+    let states =
+        || image.configs.iter().filter_map(|(_, settings)| settings.get(STATE_KEY).map(String::as_str));
+    match mirrors(image).find(|(name, own)| definition(image, name, own).reserves(topic, states())) {
+        Some((name, _)) => Err(format!(
+            "{topic} is not created automatically, because the mirror {name} selects that name; create it at the mirror's source, \
+             or explicitly here if it belongs to this cluster"
+        )),
+        None => Ok(()),
+    }
+}
+
 impl Mirrors {
     /// Starts and stops agents as the metadata changes.
     pub(crate) async fn run(self: Arc<Self>, replicas: Arc<ReplicaManager>) {
@@ -69,16 +95,12 @@ impl Mirrors {
         if replicas.lifecycle().is_stopping() {
             return Ok(());
         }
-        let mirrors = image.topics.iter_by_name_from(TOPIC_PREFIX);
-        let led: Vec<_> = mirrors
-            .map_while(|topic| Some((topic.name.strip_prefix(TOPIC_PREFIX)?, topic)))
+        let led: Vec<_> = mirrors(&image)
             .filter(|(_, topic)| topic.partition(0).is_some_and(|it| it.leader == replicas.node_id()))
             .collect();
         running.retain(|id, _| led.iter().any(|(_, topic)| topic.id == *id));
         for (name, topic) in led {
-            let resource = ConfigResource::topic(&topic.name);
-            let definition =
-                Definition::read(name, &|key| image.configs.get(&resource, key).map(str::to_owned));
+            let definition = definition(&image, name, topic);
             match running.get(&topic.id) {
                 Some(agent) if *agent.definition.borrow() == definition => {}
                 Some(agent) => _ = agent.definition.send_replace(definition),

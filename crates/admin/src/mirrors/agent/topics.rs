@@ -32,8 +32,8 @@ pub(super) fn problem(
         );
     }
     Some(match &local.get(name)?.state {
-        None => "the destination has an ordinary topic of this name, which is left alone; delete that, or exclude it from the \
-                 mirror"
+        None => "the destination has an ordinary topic of this name, which is left alone; its records are not at the source, so \
+                 export them before you delete it, or exclude it from the mirror"
             .to_owned(),
         Some(state) if state.owner != owner || state.phase != Phase::Copying => {
             format!("the destination's topic is {} for {}, and is left alone", state.phase, state.owner)

@@ -13,6 +13,7 @@ use tracing::info;
 
 use super::brokers::{Brokers, error_name, only, refused};
 use super::{SchemaStore, checkpoint, stopping};
+use crate::mirror;
 use crate::partition::ReplicaManager;
 
 /// A lower `delete.retention.ms` counts as this, so that a load has time to finish.
@@ -120,6 +121,8 @@ async fn check_agreement(store: &SchemaStore, brokers: &Arc<Brokers>) -> Result<
 }
 
 pub(super) async fn create(store: &SchemaStore, brokers: &Arc<Brokers>) -> Result<Reply, Reply> {
+    mirror::check_unreserved(&store.replicas.image(), &store.settings.topic)
+        .map_err(|why| refused(Failure::STORE, why))?;
     check_agreement(store, brokers).await?;
     let (name, replicas) = (&store.settings.topic, store.replicas.config().groups.offsets_replication_factor);
     let configs = [

@@ -268,6 +268,11 @@ impl Client {
         self.call(API_VERSIONS, 0, Bytes::new())?.success("ApiVersions")
     }
 
+    /// Sends a Metadata request that allows the topic's automatic creation.
+    pub fn auto_create(&mut self, topic: &str) -> Result<()> {
+        self.call(METADATA, 7, Bytes::new().i32(1).string(topic).i8(1)).map(drop)
+    }
+
     pub fn metadata(&mut self, topic: &str) -> Result<Metadata> {
         let mut at = self.call(METADATA, 7, Bytes::new().i32(1).string(topic).i8(0))?;
         let mut metadata = Metadata { brokers: Vec::new(), partitions: BTreeMap::new() };

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::{ensure_no_topic, ensure_values, groups, switches, write, write_topic};
+use super::{ensure_no_topic, ensure_values, groups, recopies, switches, write, write_topic};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::rig::client::{Client, Layout};
 use crate::cluster::rig::{TIMEOUT, wait_for};
@@ -18,7 +18,7 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 19] = [
+    let tests: [(&str, &str, Test); 24] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
@@ -64,6 +64,31 @@ pub fn run(tally: &mut Tally, _: System) {
             "replaced",
             "a mirror's failback restores a value that an aborted transaction has replaced",
             switches::replaced_value,
+        ),
+        (
+            "cleaned",
+            "a mirror's failback restores a value that no checkpoint shows as compacted",
+            recopies::unrecorded_compaction,
+        ),
+        (
+            "deleted",
+            "a mirror's failback restores the records that only the old source has deleted",
+            recopies::deleted_records,
+        ),
+        (
+            "reserved",
+            "a mirror's topics are not created automatically before its release",
+            recopies::reserved_names,
+        ),
+        (
+            "group",
+            "a mirror's failback keeps a group's offsets in a topic that it copies again",
+            recopies::own_group,
+        ),
+        (
+            "incomplete",
+            "a mirror fails over before a failback's new copy is complete only on request",
+            recopies::incomplete_copy,
         ),
         ("outdated", "a mirror fails over with an outdated topic only on request", switches::outdated_topic),
     ];

@@ -3,6 +3,7 @@
 pub mod accidents;
 mod groups;
 pub mod hosted;
+mod recopies;
 pub mod security;
 pub mod store;
 mod switches;

@@ -112,7 +112,8 @@ enum Command {
         /// Keep everything that was copied, also after the last point. Transactions may then be partial.
         #[arg(long)]
         latest: bool,
-        /// Also fail over if the mirror stopped following a topic before the point. Transactions may then be partial.
+        /// Also fail over if the mirror stopped following a topic before the point, or a failback has not copied one again yet.
+        /// Transactions may then be partial.
         #[arg(long)]
         allow_outdated_topics: bool,
     },

@@ -111,6 +111,9 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
             age(Some(*at_ms))
         );
     }
+    if !plan.incomplete.is_empty() {
+        let _ = writeln!(out, "{}", incomplete(&plan.incomplete));
+    }
     if !plan.missing.is_empty() {
         let _ = writeln!(
             out,
@@ -134,6 +137,17 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
     if !plan.active_groups.is_empty() {
         let effect = if options.skip_active_groups { "keep their offsets" } else { "prevent the failover" };
         let _ = writeln!(out, "these groups have members here, and {effect}: {}", names(&plan.active_groups));
+    }
+    out
+}
+
+pub(super) fn incomplete(topics: &[String]) -> String {
+    let mut out = format!(
+        "the failback has not copied these topics again yet: {}. Their old records are only in the files that it has saved",
+        names(topics)
+    );
+    if topics.iter().any(|name| name == "_schemas") {
+        out += ". Until the schemas are recovered, a schema registry gives their IDs to other schemas";
     }
     out
 }
@@ -194,7 +208,7 @@ pub(super) fn failback(plan: &FailbackPlan) -> String {
         plan.topics.iter().filter_map(|topic| Some(format!("{} {}\n", topic.name, topic.note.as_ref()?))),
     );
     if !plan.groups.is_empty() {
-        let _ = writeln!(out, "the offsets of these groups are lowered: {}", names(&plan.groups));
+        let _ = writeln!(out, "the offsets of these groups are set: {}", names(&plan.groups));
     }
     if !plan.restarted_groups.is_empty() {
         let groups = names(&plan.restarted_groups);

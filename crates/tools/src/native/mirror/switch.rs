@@ -42,6 +42,13 @@ impl Context {
                 show::names(plan.outdated.keys())
             ));
         }
+        if let Some(plan) = plan.as_ref().filter(|plan| !(plan.incomplete.is_empty() || allow_outdated)) {
+            return Err(format!(
+                "nothing was released, because {}\n    next: if the source is still there, let the failback and the mirror finish; \
+                 otherwise add --allow-outdated-topics, and recover those topics before you start their clients",
+                show::incomplete(&plan.incomplete)
+            ));
+        }
         let topics = self.admin.failover(name, options, seconds(switch.timeout), &mut progress).await?;
         let text = format!(
             "{} topics are writable, and the mirror {name} has stopped. Nothing stops the old source's producers\n    next: move \

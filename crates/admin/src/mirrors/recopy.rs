@@ -1,0 +1,173 @@
+//! Decides whether a failback can cut a log of the old source and continue it, or must copy its topic again.
+
+use std::collections::BTreeMap;
+
+use ottla_base::clock::now_ms;
+use ottla_client::{Cluster, TopicPartition};
+use ottla_import::command::Report;
+
+use super::logs;
+use crate::{Admin, Error, Offsets, Result};
+
+const POLICY: &str = "cleanup.policy";
+const RETENTION: &str = "retention.ms";
+const DELETE_RETENTION: &str = "delete.retention.ms";
+
+/// How a cluster removes the records of a topic, with its defaults applied.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Cleanup {
+    is_compacted: bool,
+    /// `None` if records do not expire.
+    retention_ms: Option<i64>,
+    delete_retention_ms: i64,
+}
+
+impl Cleanup {
+    /// Reads the settings of every one of the topics, or fails.
+    pub(super) async fn of(cluster: &Cluster, names: Vec<String>) -> Result<BTreeMap<String, Cleanup>> {
+        let (admin, keys) = (Admin::new(cluster), [POLICY, RETENTION, DELETE_RETENTION]);
+        let mut described: BTreeMap<_, _> =
+            admin.describe_topic_configs(names.clone(), Some(&keys)).await?.into_iter().collect();
+        let mut found = BTreeMap::new();
+        for name in names {
+            let entries = described.remove(&name).transpose()?.unwrap_or_default();
+            let get = |key: &str| entries.iter().find(|it| it.name == key)?.value.as_deref();
+            let cleanup = Cleanup::parse(&get).ok_or_else(|| {
+                Error::failed(format!(
+                    "the cluster {} has not reported {} of {name}\n    next: check them with kafka-configs --describe --all",
+                    cluster.cluster_id(),
+                    keys.join(", ")
+                ))
+            })?;
+            found.insert(name, cleanup);
+        }
+        Ok(found)
+    }
+
+    fn parse<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Option<Cleanup> {
+        let (policy, number) = (get(POLICY)?, |key| get(key)?.trim().parse::<i64>().ok());
+        Some(Cleanup {
+            is_compacted: policy.contains("compact"),
+            retention_ms: Some(number(RETENTION)?).filter(|ms| *ms >= 0 && policy.contains("delete")),
+            delete_retention_ms: number(DELETE_RETENTION)?,
+        })
+    }
+
+    /// Returns whether a tombstone that was written at `since_ms` may be gone.
+    pub(super) fn may_lack_tombstones(&self, since_ms: i64) -> bool {
+        self.is_compacted && now_ms() - since_ms > self.delete_retention_ms
+    }
+}
+
+/// Returns the first offset of each partition that retention may not delete yet. Two clusters delete different segments, so the
+/// older records are no reason to copy a topic again.
+pub(super) async fn unexpired_starts(
+    primary: &Cluster,
+    starts: Offsets,
+    cleanups: &BTreeMap<String, Cleanup>,
+) -> Result<Offsets> {
+    let expiry = |at: &TopicPartition| Some((now_ms() - cleanups.get(&*at.topic)?.retention_ms?).max(0));
+    let times = starts.keys().filter_map(|at| Some((at.clone(), expiry(at)?)));
+    let found = logs::first_since(primary, times).await?;
+    // Records without a timestamp are never found, whatever their age.
+    let dated = logs::first_since(primary, found.keys().map(|at| (at.clone(), 0))).await?;
+    let unexpired = |(at, start)| match (dated.get(&at), found.get(&at)) {
+        (Some(0..), Some(..0)) => (at, i64::MAX),
+        (Some(&first), Some(&offset)) if first >= 0 && first < offset => (at, offset),
+        _ => (at, start),
+    };
+    Ok(starts.into_iter().map(unexpired).collect())
+}
+
+/// A partition of the old source, beside that of the new primary.
+pub(super) struct Comparison<'a> {
+    /// The offset from which the two logs differ.
+    pub(super) cut: i64,
+    /// Where the transactions begin that the new primary has aborted across the cut. The tail may have committed them.
+    pub(super) aborted_from: Option<i64>,
+    /// The first record that the new primary must still keep.
+    pub(super) primary_start: i64,
+    pub(super) replicas: &'a [Report],
+    pub(super) own: Cleanup,
+    pub(super) primary: Cleanup,
+}
+
+impl Comparison<'_> {
+    /// Returns why the log cannot be cut and continued.
+    pub(super) fn obstacle(&self) -> Option<&'static str> {
+        let is_beyond =
+            |limit: i64, offset: fn(&Report) -> i64| self.replicas.iter().any(|it| offset(it) > limit);
+        if self.own.is_compacted && !self.primary.is_compacted {
+            Some("is compacted only here")
+        } else if self.primary.is_compacted && is_beyond(self.cut, |it| it.end_offset) {
+            // No replica can rule that out: the cleaner's checkpoint follows the swap of the segments, and is not replicated.
+            Some("is compacted, so its tail may have replaced earlier values")
+        } else if is_beyond(self.cut, |it| it.min_truncation) {
+            Some("was compacted or uploaded beyond the cut")
+        } else if self.aborted_from.is_some_and(|first| is_beyond(first, |it| it.min_truncation)) {
+            Some("may have been compacted with a transaction that the failover has aborted")
+        } else if is_beyond(self.cut, |it| it.log_start) {
+            Some("has lost a part of its tail to retention")
+        } else if is_beyond(self.primary_start, |it| it.log_start) {
+            Some("has deleted records that the new primary still keeps")
+        } else {
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const COMPACTED: Cleanup = Cleanup { is_compacted: true, retention_ms: None, delete_retention_ms: 0 };
+
+    /// The cut is at 7. The first replica has exactly the offsets before it, and the second one has these.
+    fn is_copied(log_start: i64, min_truncation: i64, end: i64, change: fn(&mut Comparison<'_>)) -> bool {
+        let mut replicas = [Report::default(); 2];
+        (replicas[0].end_offset, replicas[1].end_offset) = (7, end);
+        (replicas[1].log_start, replicas[1].min_truncation) = (log_start, min_truncation);
+        let (own, primary) = Default::default();
+        let mut comparison =
+            Comparison { cut: 7, aborted_from: None, primary_start: 9, replicas: &replicas, own, primary };
+        change(&mut comparison);
+        comparison.obstacle().is_some()
+    }
+
+    #[test]
+    fn one_replica_that_cannot_be_cut_decides() {
+        assert!(!is_copied(7, 7, 9, |_| {}));
+        assert!(is_copied(0, 8, 9, |_| {}) && is_copied(8, 0, 9, |_| {}));
+        assert_eq!(
+            [4, 5].map(|lowest| is_copied(0, lowest, 9, |it| it.aborted_from = Some(4))),
+            [false, true]
+        );
+    }
+
+    #[test]
+    fn a_compacted_log_is_kept_only_without_a_tail() {
+        assert_eq!(
+            [7, 8].map(|end| is_copied(0, 0, end, |it| (it.own, it.primary) = (COMPACTED, COMPACTED))),
+            [false, true]
+        );
+        assert_eq!([7, 8].map(|end| is_copied(0, 0, end, |it| it.primary = COMPACTED)), [false, true]);
+        assert!(is_copied(0, 0, 7, |it| it.own = COMPACTED));
+    }
+
+    #[test]
+    fn a_log_that_starts_after_the_primarys_is_copied_again() {
+        assert_eq!([3, 4].map(|start| is_copied(start, 0, 7, |it| it.primary_start = 3)), [false, true]);
+    }
+
+    #[test]
+    fn records_expire_only_under_a_time_limit() {
+        let retention = |policy: &'static str, ms: &'static str| {
+            let get = |key: &str| Some(if key == POLICY { policy } else { ms });
+            Cleanup::parse(&get).map(|it| it.retention_ms)
+        };
+        assert_eq!(retention("compact,delete", "5"), Some(Some(5)));
+        assert_eq!([retention("compact", "5"), retention("delete", "-1")], [Some(None); 2]);
+        assert_eq!(retention("delete", "soon"), None);
+        assert!(Cleanup::parse(&|_| None).is_none());
+    }
+}

@@ -1,0 +1,133 @@
+//! The topics that a failback must copy again, because the old source has removed records that the new primary still has.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+
+use super::switches::{command, failback};
+use super::{ensure_values, write, write_topic};
+use crate::batch::{self, Batch};
+use crate::cluster::nodes::Nodes;
+use crate::cluster::rig::client::Client;
+use crate::cluster::rig::wait_for;
+use crate::disaster::drill::{self, at};
+use crate::disaster::lab::{Lab, Software};
+use crate::disaster::{log, workload};
+use crate::machine::now_ms;
+
+fn put(nodes: &Nodes, key: &[u8], value: &[u8]) -> Result<i64> {
+    workload::append(nodes, "table", 0, &Batch::of(batch::keyed_record(key, value), 1))
+}
+
+fn fail_over(lab: &Lab, old: &Nodes) -> Result<Nodes> {
+    let new = lab.cluster("new", Software::Ottla, 1)?;
+    drill::create_mirror(lab, old, &new)?;
+    drill::wait_for_mirror(lab, &new)?;
+    lab.succeeds(&(command("failover", &new) + " --yes")).map(|_| new)
+}
+
+/// Makes `old` the primary again, and returns the output of the failback.
+fn switch_back(lab: &Lab, old: &Nodes, new: &Nodes) -> Result<String> {
+    let done = lab.succeeds(&failback(old, new))?;
+    drill::wait_for_mirror(lab, old)?;
+    lab.succeeds(&(command("promote", old) + " --yes")).map(|_| done)
+}
+
+pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
+    let mut old = lab.cluster("old", Software::Ottla, 1)?;
+    let settings = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    workload::create_topic(&old, "table", 1, &settings)?;
+    put(&old, b"key", b"first")?;
+    let new = fail_over(lab, &old)?;
+    put(&old, b"key", b"stray")?;
+    wait_for("the log cleaner", || {
+        put(&old, b"other", b"roll")?;
+        let log = log::Log::read(&old, "table", 0, log::Isolation::Committed)?;
+        ensure!(log.values().all(|value| value != "first"), "the first value is still there");
+        Ok(())
+    })?;
+
+    // A kill between the swap of the segments and the checkpoint leaves the same files.
+    let no_compaction = "min.compaction.lag.ms=3600000";
+    lab.succeeds(&format!("kafka-configs {} --alter --topic table --add-config {no_compaction}", at(&old)))?;
+    old.stop(1)?;
+    fs::remove_file(old.node(1).data().join("cleaner-offset-checkpoint"))?;
+    drill::heal(&mut old)?;
+    switch_back(lab, &old, &new)?;
+    ensure_values(&old, "table", &["first"])
+}
+
+/// Returns an old source that has a tail in the compacted topic `table`, and the new primary.
+fn diverged(lab: &Lab) -> Result<[Nodes; 2]> {
+    let old = lab.cluster("old", Software::Ottla, 1)?;
+    write_topic(&old, "plain", &[], &["both"])?;
+    workload::create_topic(&old, "table", 1, &[("cleanup.policy", "compact")])?;
+    put(&old, b"key", b"first")?;
+    let new = fail_over(lab, &old)?;
+    put(&old, b"key", b"stray")?;
+    Ok([old, new])
+}
+
+pub fn own_group(lab: &Lab) -> Result<()> {
+    let [old, new] = diverged(lab)?;
+    lab.succeeds(&format!("group reset late -b {} -t table --to 2", old.bootstrap()))?;
+    put(&new, b"other", b"later")?;
+    switch_back(lab, &old, &new)?;
+    let found = log::committed_offsets(&old, "late", "table", 1)?;
+    ensure!(found == [0], "the group that only the old source had is at {found:?}");
+    Ok(())
+}
+
+pub fn incomplete_copy(lab: &Lab) -> Result<()> {
+    let [old, new] = diverged(lab)?;
+    // At the throttle below, the copy takes hours.
+    let large = vec![b'x'; 900_000];
+    (0..8).try_for_each(|_| put(&new, b"large", &large).map(drop))?;
+    lab.succeeds(&(failback(&old, &new) + " --throttle 1000"))?;
+    drill::destroy(new)?;
+    let failover = command("failover", &old) + " --latest --yes";
+    lab.fails(&failover, "has not copied these topics again yet: table")?;
+    drill::ensure_read_only(&old, "plain")?;
+    lab.succeeds(&(failover + " --allow-outdated-topics"))?;
+    write(&old, "plain", &["released"])
+}
+
+pub fn deleted_records(lab: &Lab) -> Result<()> {
+    const HOUR_MS: i64 = 3_600_000;
+    let old = lab.cluster("old", Software::Ottla, 1)?;
+    let topics = [("recent", 3 * HOUR_MS), ("unlimited", -1), ("expired", HOUR_MS)];
+    for (topic, retention_ms) in topics {
+        workload::create_topic(&old, topic, 1, &[("retention.ms", &retention_ms.to_string())])?;
+        let first = Batch { time: now_ms() - 2 * HOUR_MS, ..workload::batch_of("first") };
+        workload::append(&old, topic, 0, &first)?;
+        write(&old, topic, &["second"])?;
+    }
+    let new = fail_over(lab, &old)?;
+    topics.iter().try_for_each(|(topic, _)| log::leader(&old, topic, 0)?.delete_records(topic, 1))?;
+    let done = switch_back(lab, &old, &new)?;
+    ensure!(!done.contains("expired is deleted here"), "retention alone has caused a new copy: {done}");
+    ensure_values(&old, "recent", &["first", "second"])?;
+    ensure_values(&old, "unlimited", &["first", "second"])?;
+    ensure_values(&old, "expired", &["second"])
+}
+
+pub fn reserved_names(lab: &Lab) -> Result<()> {
+    let source = lab.cluster("source", Software::Ottla, 1)?;
+    let mut nodes =
+        lab.format("destination", Software::Ottla, 1, &[("auto.create.topics.enable", "true")])?;
+    nodes.start_and_wait()?;
+    lab.succeeds(&format!("{} --source {} --exclude own", command("create", &nodes), source.bootstrap()))?;
+    lab.succeeds(&command("pause", &nodes))?;
+    write_topic(&source, "orders", &[], &["copied"])?;
+    let is_created = |topic: &str| -> Result<bool> {
+        Client::connect(nodes.ports()[0])?.auto_create(topic)?;
+        Ok(nodes.view()?.partitions.keys().any(|(name, _)| name == topic))
+    };
+    ensure!(!is_created("orders")?, "a client has created a topic in the place of a copy");
+    ensure!(is_created("own")?, "an excluded topic was not created");
+
+    lab.succeeds(&command("resume", &nodes))?;
+    lab.succeeds(&(command("promote", &nodes) + " --yes"))?;
+    ensure!(is_created("later")?, "the promoted cluster creates no topics");
+    ensure_values(&nodes, "orders", &["copied"])
+}
