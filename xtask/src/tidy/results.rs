@@ -1,8 +1,10 @@
-//! Checks the benchmark results in both READMEs against the tables that `cargo xtask bench --write` updates.
+//! Checks the benchmark results in both READMEs and in RESULTS against the tables that `cargo xtask bench --write` updates.
 
 use super::{Finding, Source};
 
 const TABLES: &str = "docs/results/tables.md";
+const SUMMARY: &str = "docs/RESULTS.md";
+const SUMMARY_BYTES: usize = 10_000;
 const READMES: [&str; 2] = ["README.md", "README.ko.md"];
 const HEADER: &str = "| | Apache Kafka | Ottla |";
 /// The rows that a README repeats, in its order. It has labels of its own, and the same values and units.
@@ -23,7 +25,28 @@ pub fn check(sources: &[Source]) -> Vec<Finding> {
     };
     let findings =
         |path| differences(text(path), text(TABLES)).into_iter().map(move |it| Finding::new(path, it));
-    READMES.into_iter().flat_map(findings).collect()
+    let summary = summary_differences(text(SUMMARY), text(TABLES));
+    READMES
+        .into_iter()
+        .flat_map(findings)
+        .chain(summary.into_iter().map(|it| Finding::new(SUMMARY, it)))
+        .collect()
+}
+
+/// Each row of a table of measurements must be the start of a row of the full tables.
+fn summary_differences(summary: &str, tables: &str) -> Vec<String> {
+    let rows = summary
+        .split("\n\n")
+        .filter(|it| it.starts_with("| Measurement |"))
+        .flat_map(|it| it.lines().skip(2));
+    let mut found: Vec<String> = rows
+        .filter(|row| !tables.lines().any(|measured| measured.starts_with(row)))
+        .map(|row| format!("`{row}` is not in {TABLES}: copy the row from there"))
+        .collect();
+    if summary.len() > SUMMARY_BYTES {
+        found.push(format!("it has more than {SUMMARY_BYTES} bytes: leave the details to {TABLES}"));
+    }
+    found
 }
 
 fn differences(readme: &str, tables: &str) -> Vec<String> {
@@ -62,5 +85,13 @@ mod tests {
         assert_eq!(outdated, [format!("`Label` differs from {TABLES}: write 1,000 | 21")]);
         assert_eq!(differences(&readme, &tables.replace("RSS idle", "RSS")).len(), 1);
         assert_eq!(differences("Text", &tables).len(), 1);
+    }
+
+    #[test]
+    fn the_summary_is_short_and_repeats_only_measured_rows() {
+        let summary = "| Other |\n| --- |\n| text |\n\n| Measurement | A |\n| --- | --- |\n| rate | 5 |\n";
+        assert!(summary_differences(summary, "| rate | 5 | 3 runs |").is_empty());
+        assert_eq!(summary_differences(summary, "| rate | 56 | 3 runs |").len(), 1);
+        assert_eq!(summary_differences(&"x".repeat(SUMMARY_BYTES + 1), "").len(), 1);
     }
 }
