@@ -40,13 +40,14 @@ impl Checkpoints {
     /// Returns the current offsets of `log`.
     #[must_use]
     pub fn of(log: &Log) -> Checkpoints {
+        // The entry outlives `cleanup.policy=compact` for as long as the compacted records are on this disk.
+        let start = if log.config().compact { log.log_start() } else { log.local_log_start() };
         Checkpoints {
             recovery_point: log.recovery_point().min(log.stored_end()),
             // The first segment does not imply it, because a power loss can bring back deleted segments.
             log_start: (log.log_start() > 0 || log.is_tiered()).then(|| log.log_start()),
             high_watermark: log.high_watermark(),
-            first_dirty: Some(log.first_dirty())
-                .filter(|offset| log.config().compact && *offset > log.log_start()),
+            first_dirty: Some(log.first_dirty()).filter(|offset| *offset > start),
         }
     }
 
@@ -483,11 +484,14 @@ mod tests {
             let checksum = ottla_records::crc::crc32c(&[0; 4]).to_be_bytes();
             write(1, "snapshot", [&[0, 1][..], &checksum, &[0; 4]].concat());
             let mut found = Checkpoints { recovery_point, first_dirty: Some(10), ..Checkpoints::default() };
+            // The second start has lost the cleaner's checkpoint.
+            let mut clean_entry = found.first_dirty;
             for clean in [clean, false] {
                 let opened = Opening { clean, ..opening(&dir, "t", 1, Some(found)) }.open_whole();
                 let Ok(Opened::Log(log, _)) = opened else { panic!("{found:?}: {opened:?}") };
                 assert_eq!((log.log_start(), log.log_end(), log.config().compact), (0, 11, false));
                 found = Checkpoints::of(&log);
+                assert_eq!(found.first_dirty.take(), clean_entry.take(), "the entry outlives the policy");
             }
         }
     }

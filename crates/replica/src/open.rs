@@ -119,7 +119,7 @@ impl Opening<'_> {
     fn open_log(&self, must_be_whole: bool) -> Result<Opened, Error> {
         let Opening { dir, partition, .. } = self;
         let (found, mut options) = (self.found.unwrap_or_default(), self.options());
-        // Apache Kafka keeps the cleaner's checkpoint when `cleanup.policy` changes. The gaps of its compaction are no lost
+        // The cleaner's checkpoint stays when `cleanup.policy` changes. The gaps of Apache Kafka's compaction are no lost
         // records, even if they are above its recovery point or have the producer snapshot of a shutdown.
         let was_compacted = !self.config.compact && found.first_dirty.is_some();
         if was_compacted {
@@ -142,7 +142,7 @@ impl Opening<'_> {
             return Err(Error::Corrupt { path: log.path().to_owned(), position: log.size(), reason });
         }
         if was_compacted {
-            // The next checkpoints lack that entry. So raise the recovery point, and let retention remove such snapshots.
+            // That file may get lost. So raise the recovery point, and let retention remove such snapshots.
             let settled = log.flush(self.now_ms).and_then(|_| log.apply_retention(self.now_ms)).map(drop);
             settled.or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
             log.set_config(self.config.clone());
