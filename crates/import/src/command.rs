@@ -60,6 +60,20 @@ pub enum Command {
     /// transaction with a marker, and raises the log start offset. It is settled once every replica that can be elected has
     /// exactly the leader's log.
     Finish(PartitionPoint),
+    /// Like `Inspect`, and also reports [`Report::measured_bytes`].
+    Measure {
+        /// The first offset to measure.
+        from: Offset,
+        /// The offset after the last one.
+        to: Offset,
+    },
+}
+
+impl Command {
+    /// Returns whether only the partition's leader accepts the command.
+    pub fn needs_leader(&self) -> bool {
+        !matches!(self, Command::Inspect | Command::Measure { .. } | Command::Advance { .. })
+    }
 }
 
 /// A command, and the import that it belongs to.
@@ -100,6 +114,7 @@ impl Request {
             Command::Advance { log_start, end_offset } => (2, [*log_start, *end_offset], &[]),
             Command::Truncate { end_offset } => (3, [0, *end_offset], &[]),
             Command::Finish(point) => (4, [point.log_start, point.end_offset], &point.commits),
+            Command::Measure { from, to } => (5, [*from, *to], &[]),
         };
         let mut head = vec![VERSION, kind];
         head.put_u128(self.topic_id.as_u128());
@@ -135,6 +150,7 @@ impl Request {
                 }
                 Command::Finish(point)
             }
+            5 => Command::Measure { from: log_start, to: end_offset },
             _ => return Err(Malformed),
         };
         Ok(Request { topic_id, owner, command })
@@ -181,6 +197,8 @@ pub struct Report {
     pub min_truncation: Offset,
     /// A producer ID above those that the log's producer state has. Only `Finish` reports it.
     pub next_producer_id: ProducerId,
+    /// The size of the batches that end in the range of a `Measure`, if the local log covers it.
+    pub measured_bytes: Option<u64>,
 }
 
 impl Report {
@@ -195,7 +213,8 @@ impl fmt::Display for Report {
         let Report { log_start, end_offset, high_watermark, leader_epoch, .. } = self;
         let (verdict, last_epoch) = (self.verdict as u8, self.last_epoch.unwrap_or(-1));
         write!(f, "{verdict} {log_start} {end_offset} {high_watermark} {last_epoch} {leader_epoch} ")?;
-        write!(f, "{} {}", self.min_truncation, self.next_producer_id)
+        let measured_bytes = self.measured_bytes.map_or(-1, u64::cast_signed);
+        write!(f, "{} {} {measured_bytes}", self.min_truncation, self.next_producer_id)
     }
 }
 
@@ -216,6 +235,7 @@ impl FromStr for Report {
             leader_epoch: epoch(next()?)?,
             min_truncation: next()?,
             next_producer_id: next()?,
+            measured_bytes: u64::try_from(next()?).ok(),
         })
     }
 }
@@ -233,6 +253,7 @@ mod tests {
             Command::Advance { log_start: 1, end_offset: 2 },
             Command::Truncate { end_offset: 4 },
             Command::Finish(point),
+            Command::Measure { from: 2, to: 6 },
         ] {
             let request = Request::new(Uuid::from_u128(3), "mirror.dr", command);
             let bytes = Bytes::from(request.encode().concat());
@@ -245,8 +266,10 @@ mod tests {
     fn reports_round_trip() {
         for verdict in VERDICTS {
             let report = Report { verdict, end_offset: 9, last_epoch: Some(2), ..Report::default() };
-            assert_eq!(format!("{report} 77").parse(), Ok(report));
+            for report in [report, Report { measured_bytes: Some(0), ..report }] {
+                assert_eq!(format!("{report} 77").parse(), Ok(report));
+            }
         }
-        assert_eq!("9 0 0 0 0 0 0 0".parse::<Report>(), Err(Malformed));
+        assert_eq!("9 0 0 0 0 0 0 0 0".parse::<Report>(), Err(Malformed));
     }
 }

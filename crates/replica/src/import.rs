@@ -146,14 +146,14 @@ impl Replica {
         host: &impl Host,
     ) -> Result<Imported, AppendRejection> {
         self.open_log()?;
-        let needs_leader = !matches!(request.command, Command::Inspect | Command::Advance { .. });
+        let needs_leader = request.command.needs_leader();
         if needs_leader && !self.may_write() {
             return Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower));
         }
         let state = self.config.import().and_then(Result::ok).filter(|state| state.owner == request.owner);
         let (phase, mut records) = (state.map(|state| state.phase), 0);
         let verdict = match (&request.command, phase) {
-            (Command::Inspect, _) => Verdict::Done,
+            (Command::Inspect | Command::Measure { .. }, _) => Verdict::Done,
             (Command::Append { end_offset, batches }, Some(Phase::Copying)) => {
                 let appended = self.append_copied(*end_offset, batches, host)?;
                 records = appended.unwrap_or(0);
@@ -177,6 +177,9 @@ impl Replica {
         (report.high_watermark, report.last_epoch) = (log.high_watermark(), last_epoch(log));
         if matches!(request.command, Command::Finish(_)) {
             report.next_producer_id = log.producers().map(|(id, _)| id.saturating_add(1)).max().unwrap_or(0);
+        }
+        if let Command::Measure { from, to } = request.command {
+            report.measured_bytes = log.bytes_between(from, to).map_err(storage)?;
         }
         let flush_due = needs_leader
             && matches!(verdict, Verdict::Done | Verdict::Unsettled)

@@ -39,6 +39,9 @@ pub(super) struct Target {
     /// The topics that a failback has deleted in order to copy them again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) recopied: Vec<String>,
+    /// Whether the groups' offsets in those topics are only in the failback's files.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) offsets_pending: bool,
     /// Set once a promotion has begun to add ACLs: the topics that had the same ACL before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) denied_before: Option<Vec<String>>,

@@ -15,11 +15,11 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::definition::owner;
+use super::definition::{Target, owner};
 use super::groups::{self, Group};
 use super::logs::{self, Log, epoch_ends, to_each};
 use super::plan::{Reports, Topics};
-use super::recopy::{self, Cleanup, Comparison};
+use super::recopy::{self, Cleanup, Comparison, Side};
 use super::records::{Release, State};
 use super::saved_offsets::SavedOffsets;
 use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, freeze, tail};
@@ -244,6 +244,12 @@ impl Failback {
             replicas.into_iter().flatten().any(|it| it.log_start > *start)
         });
         let unexpired = recopy::unexpired_starts(&self.primary, shortened, &cleanups).await?;
+        let resized = recopy::resized(
+            Side { cluster: &self.destination, topics: &topics },
+            Side { cluster: &Destination::connect(&self.primary).await?, topics: &self.primary_topics },
+            &plan.cuts,
+        )
+        .await?;
         for (name, topic) in &topics {
             let note = cleanups[name]
                 .may_lack_tombstones(self.release.time_ms)
@@ -270,6 +276,7 @@ impl Failback {
                     aborted_from: aborted.values().min().copied().filter(|_| !was_tiered),
                     primary_start: unexpired.get(&at).copied().unwrap_or(primary_start),
                     replicas,
+                    is_resized: resized.contains(&id),
                     own: own_cleanups[name],
                     primary: cleanups[name],
                 };
@@ -399,6 +406,12 @@ impl Failback {
 
     /// Saves the tails below `dir`, removes them, and returns what it has done once the reverse mirror runs.
     pub async fn run(&self, dir: &Path, limit: Duration, progress: Progress<'_>) -> Result<FailbackPlan> {
+        let offsets = SavedOffsets::new(dir, self.release.time_ms);
+        if let Some((mirror, true)) = &self.existing
+            && let Target { offsets_pending: true, recopied, .. } = mirror.definition.target()?
+        {
+            offsets.check_saved(recopied)?;
+        }
         check_groups(&self.plan().await?)?;
         tail::check_dir(dir)?;
         let mut topics = self.topics().await?.0;
@@ -412,7 +425,13 @@ impl Failback {
         let steps = async {
             let plan = self.cut(&topics, dir, limit, progress).await?;
             self.start_mirror(limit).await?;
-            SavedOffsets::new(dir, self.release.time_ms).restore(&self.old, limit).await.map(|()| plan)
+            offsets.restore(&self.old, limit).await?;
+            let mirror = self.old.mirror(&self.name).await?;
+            if mirror.definition.target()?.offsets_pending {
+                let target = mirror.unreleased_target().await?;
+                self.store_target(&Target { paused: false, offsets_pending: false, ..target }).await?;
+            }
+            Ok::<_, Error>(plan)
         };
         steps.await.map_err(|why| {
             Error::failed(format!(
@@ -519,12 +538,16 @@ impl Failback {
         let offsets = SavedOffsets::new(dir, self.release.time_ms);
         names.iter().try_for_each(|name| offsets.save(name, &plan.lowered))?;
         let mut target = self.reverse_mirror(STEP_TIMEOUT).await?.unreleased_target().await?;
-        target.paused = true;
+        (target.paused, target.offsets_pending) = (true, true);
         target.add_recopied(names);
-        self.old.set_target(&self.name, &target).await?;
-        // The resumption writes the target that it reads.
+        self.store_target(&target).await
+    }
+
+    /// Sets the target, and waits until it can be read, because the next command writes the target that it reads.
+    async fn store_target(&self, target: &Target) -> Result<()> {
+        self.old.set_target(&self.name, target).await?;
         let until = Instant::now() + STEP_TIMEOUT;
-        while self.old.mirror(&self.name).await?.definition.target()?.recopied != target.recopied {
+        while self.old.mirror(&self.name).await?.definition.target()? != target {
             if Instant::now() > until {
                 return Err(Error::failed(format!(
                     "the settings of the mirror {} have not reached the brokers",

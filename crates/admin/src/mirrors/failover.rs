@@ -51,13 +51,14 @@ impl Admin {
         let reports = plan::inspect(&destination, &copies, &owner).await?;
         match FailoverPlan::new(&status, recorded.as_ref(), &copies, &reports, options.latest) {
             Ok(mut plan) => {
+                let target = mirror.definition.target().cloned().unwrap_or_default();
                 let is_incomplete = |name: &&String| {
-                    recorded
-                        .as_ref()
-                        .is_none_or(|it| !it.copies.contains_key(*name) && status.topics.contains_key(*name))
+                    target.offsets_pending
+                        || recorded.as_ref().is_none_or(|it| {
+                            !it.copies.contains_key(*name) && status.topics.contains_key(*name)
+                        })
                 };
-                let recopied = mirror.definition.target().map(|it| it.recopied.clone()).unwrap_or_default();
-                plan.incomplete = recopied.iter().filter(is_incomplete).cloned().collect();
+                plan.incomplete = target.recopied.iter().filter(is_incomplete).cloned().collect();
                 plan.find_groups(self, &destination).await.map(|()| Some(plan))
             }
             Err(_) if mirror.status().await?.release_offset.is_some() => Ok(None),

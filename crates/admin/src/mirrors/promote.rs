@@ -244,7 +244,12 @@ impl Admin {
                  source has, and makes it follow this cluster"
             )));
         } else if begun.is_none() {
-            if target.paused {
+            if target.offsets_pending {
+                return Err(Error::failed(format!(
+                    "the failback has not committed the groups' offsets in the topics that it copies again\n    next: run \
+                     ottla mirror failback {name} again, with the same --save-tail"
+                )));
+            } else if target.paused {
                 return Err(Error::failed(format!(
                     "the mirror {name} is paused\n    next: ottla mirror resume {name}"
                 )));

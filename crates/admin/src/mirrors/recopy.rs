@@ -1,17 +1,23 @@
 //! Decides whether a failback can cut a log of the old source and continue it, or must copy its topic again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use ottla_base::clock::now_ms;
 use ottla_client::{Cluster, TopicPartition};
-use ottla_import::command::Report;
+use ottla_import::PartitionId;
+use ottla_import::command::{Command, Report, Request};
 
 use super::logs;
+use super::plan::Topics;
+use crate::import::Destination;
 use crate::{Admin, Error, Offsets, Result};
 
 const POLICY: &str = "cleanup.policy";
 const RETENTION: &str = "retention.ms";
 const DELETE_RETENTION: &str = "delete.retention.ms";
+
+type Ranges = BTreeMap<PartitionId, Range<i64>>;
 
 /// How a cluster removes the records of a topic, with its defaults applied.
 #[derive(Debug, Clone, Copy, Default)]
@@ -79,6 +85,58 @@ pub(super) async fn unexpired_starts(
     Ok(starts.into_iter().map(unexpired).collect())
 }
 
+/// One of the two clusters, with its topics.
+pub(super) struct Side<'a> {
+    pub(super) cluster: &'a Destination,
+    pub(super) topics: &'a Topics,
+}
+
+impl Side<'_> {
+    fn measure(&self, ranges: &Ranges) -> Vec<(PartitionId, Request)> {
+        let request = |(id, range): (&PartitionId, &Range<i64>)| {
+            let command = Command::Measure { from: range.start, to: range.end };
+            (id.clone(), Request::new(self.topics[&*id.topic].id, "", command))
+        };
+        ranges.iter().map(request).collect()
+    }
+}
+
+/// Returns the partitions in which a replica of the old source has other bytes than the new primary, below the cut. A mirror
+/// copies batches unchanged, so this finds a compaction whose checkpoint is lost.
+pub(super) async fn resized(
+    old: Side<'_>,
+    primary: Side<'_>,
+    cuts: &Offsets,
+) -> Result<BTreeSet<PartitionId>> {
+    let range =
+        |(at, cut): (&TopicPartition, &i64)| (PartitionId::new(at.topic.clone(), at.partition), 0..*cut);
+    let mut ranges: Ranges = cuts.iter().map(range).filter(|(_, range)| !range.is_empty()).collect();
+    let mut resized = BTreeSet::new();
+    while !ranges.is_empty() {
+        let own = old.cluster.ask_replicas(old.measure(&ranges)).await?;
+        let theirs = primary.cluster.ask_leaders(primary.measure(&ranges)).await?;
+        for (id, range) in std::mem::take(&mut ranges) {
+            let (Some(own), Some(theirs)) = (own.get(&id), theirs.get(&id)) else {
+                return Err(Error::failed(format!("{id} has not reported its log")));
+            };
+            // Only the offsets that every log still has can be compared.
+            let start = own.iter().map(|it| it.log_start).fold(theirs.log_start, i64::max);
+            if start <= range.start {
+                resized.extend(differs_in_size(own, theirs).then_some(id));
+            } else if start < range.end {
+                ranges.insert(id, start..range.end);
+            }
+        }
+    }
+    Ok(resized)
+}
+
+/// A follower that is behind has no size for the range. Nor has a log whose start is in tiered storage.
+fn differs_in_size(own: &[Report], theirs: &Report) -> bool {
+    own.iter()
+        .any(|it| it.measured_bytes.zip(theirs.measured_bytes).is_some_and(|(own, theirs)| own != theirs))
+}
+
 /// A partition of the old source, beside that of the new primary.
 pub(super) struct Comparison<'a> {
     /// The offset from which the two logs differ.
@@ -88,6 +146,8 @@ pub(super) struct Comparison<'a> {
     /// The first record that the new primary must still keep.
     pub(super) primary_start: i64,
     pub(super) replicas: &'a [Report],
+    /// Whether [`resized`] has found it.
+    pub(super) is_resized: bool,
     pub(super) own: Cleanup,
     pub(super) primary: Cleanup,
 }
@@ -110,6 +170,8 @@ impl Comparison<'_> {
             Some("has lost a part of its tail to retention")
         } else if is_beyond(self.primary_start, |it| it.log_start) {
             Some("has deleted records that the new primary still keeps")
+        } else if self.is_resized && !self.primary.is_compacted {
+            Some("differs in size from the new primary's log before the cut")
         } else {
             None
         }
@@ -128,8 +190,15 @@ mod tests {
         (replicas[0].end_offset, replicas[1].end_offset) = (7, end);
         (replicas[1].log_start, replicas[1].min_truncation) = (log_start, min_truncation);
         let (own, primary) = Default::default();
-        let mut comparison =
-            Comparison { cut: 7, aborted_from: None, primary_start: 9, replicas: &replicas, own, primary };
+        let mut comparison = Comparison {
+            cut: 7,
+            aborted_from: None,
+            primary_start: 9,
+            replicas: &replicas,
+            is_resized: false,
+            own,
+            primary,
+        };
         change(&mut comparison);
         comparison.obstacle().is_some()
     }
@@ -157,6 +226,19 @@ mod tests {
     #[test]
     fn a_log_that_starts_after_the_primarys_is_copied_again() {
         assert_eq!([3, 4].map(|start| is_copied(start, 0, 7, |it| it.primary_start = 3)), [false, true]);
+    }
+
+    #[test]
+    fn only_a_compacted_primary_explains_another_size() {
+        assert!(is_copied(0, 0, 7, |it| it.is_resized = true));
+        assert!(!is_copied(0, 0, 7, |it| (it.is_resized, it.primary) = (true, COMPACTED)));
+        let [behind, small, whole] = [None, Some(60), Some(90)].map(|bytes| {
+            let mut report = Report::default();
+            report.measured_bytes = bytes;
+            report
+        });
+        assert!(differs_in_size(&[whole, small], &whole) && differs_in_size(&[whole], &small));
+        assert!(!differs_in_size(&[whole, behind], &whole));
     }
 
     #[test]

@@ -28,7 +28,8 @@ struct Entry {
     offsets: BTreeMap<i32, i64>,
 }
 
-/// A directory with one file for each topic whose offsets are not committed again yet.
+/// A directory with one file for each topic whose offsets are not committed again yet. It stays when it is empty, so that a
+/// failback that is continued can tell it from a wrong one.
 pub(super) struct SavedOffsets(PathBuf);
 
 impl SavedOffsets {
@@ -62,7 +63,20 @@ impl SavedOffsets {
             fs::rename(self.0.join(DRAFT), self.0.join(topic))?;
             [&self.0, &self.0.join("..")].into_iter().try_for_each(|dir| File::open(dir)?.sync_all())
         };
-        if entries.is_empty() { Ok(()) } else { write().map_err(|why| self.failed("save", &why)) }
+        write().map_err(|why| self.failed("save", &why))
+    }
+
+    /// Fails if an earlier run has saved the offsets of the `recopied` topics somewhere else.
+    pub(super) fn check_saved(&self, recopied: &[String]) -> Result<()> {
+        if self.0.try_exists().map_err(|why| self.failed("read", &why))? {
+            return Ok(());
+        }
+        let why = format!(
+            "it does not exist, but an earlier run of this failback has saved the offsets in {}\n    next: give the same \
+             --save-tail as then. If that directory is lost, create this one, and reset the groups of those topics yourself",
+            recopied.join(", ")
+        );
+        Err(self.failed("read", &why))
     }
 
     fn read(&self) -> io::Result<BTreeMap<String, Vec<Entry>>> {
@@ -93,13 +107,14 @@ impl SavedOffsets {
             }
             fs::remove_file(self.0.join(topic)).map_err(|why| self.failed("remove", &why))?;
         }
-        // There is none if nothing was saved.
-        let _ = fs::remove_dir(&self.0);
         Ok(())
     }
 }
 
 async fn commit(admin: &Admin, topic: &str, entries: &[Entry]) -> Result<()> {
+    if entries.is_empty() {
+        return Ok(());
+    }
     let partitions = admin.topic_index().await?.partitions(topic);
     let partitions =
         partitions.ok_or_else(|| Error::failed(format!("the mirror has not created {topic}")))?;

@@ -42,7 +42,7 @@ impl Partition {
         request: &Request,
     ) -> Result<(Report, Option<PendingFlush>), AppendRejection> {
         let mut state = self.state.lock();
-        if needs_leader(request) && self.is_deposed() {
+        if request.command.needs_leader() && self.is_deposed() {
             return Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower));
         }
         let (remote, bytes) = match &request.command {
@@ -63,7 +63,7 @@ impl Partition {
             self.call(&mut state, |replica, host| replica.import_unflushed(request, remote.as_deref(), host));
         let flush = done.as_ref().is_ok_and(|done| done.flush_due).then(|| self.flush_soon(&mut state));
         self.dispatch_effects(state);
-        if !matches!(request.command, Command::Inspect | Command::Append { .. }) {
+        if !matches!(request.command, Command::Inspect | Command::Measure { .. } | Command::Append { .. }) {
             self.notify_tier();
         }
         let done = done?;
@@ -73,10 +73,6 @@ impl Partition {
         }
         Ok((done.report, flush))
     }
-}
-
-fn needs_leader(request: &Request) -> bool {
-    !matches!(request.command, Command::Inspect | Command::Advance { .. })
 }
 
 impl QueuedImport {
@@ -92,7 +88,7 @@ impl QueuedImport {
         deadline: Instant,
     ) -> Result<Report, AppendRejection> {
         let (partition, is_append, needs_leader) =
-            (self.partition.clone(), self.is_append(), needs_leader(&self.request));
+            (self.partition.clone(), self.is_append(), self.request.command.needs_leader());
         let start = |queued: Arc<QueuedImport>| {
             partition.in_turn(disk_deadline, needs_leader, move || queued.partition.import(&queued.request))
         };

@@ -92,6 +92,21 @@ impl Log {
         Ok(Fetched { slice, aborted, first_incomplete: wanted < located.size })
     }
 
+    /// Returns the size of the batches whose last offset is in `from..to`, or `None` unless the local log covers that range.
+    /// It reads only the indexes and a few batch headers.
+    ///
+    /// # Errors
+    /// A segment could not be read.
+    pub fn bytes_between(&self, from: Offset, to: Offset) -> Result<Option<u64>, Error> {
+        if from < self.start || from > to || to > self.end || self.is_remote(from) {
+            return Ok(None);
+        }
+        let (first, last) = (self.segment_at(from), self.segment_at(to));
+        let whole: u64 = self.segments[first..last].iter().map(|it| u64::from(it.size)).sum();
+        let (skipped, rest) = (self.position_of_bound(first, from)?, self.position_of_bound(last, to)?);
+        Ok((whole + u64::from(rest)).checked_sub(skipped.into()))
+    }
+
     /// Returns the aborted transactions that overlap `from..to`.
     pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, Error> {
         let mut aborted = Vec::new();

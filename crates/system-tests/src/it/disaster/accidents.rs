@@ -18,7 +18,7 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 24] = [
+    let tests: [(&str, &str, Test); 25] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
@@ -69,6 +69,11 @@ pub fn run(tally: &mut Tally, _: System) {
             "cleaned",
             "a mirror's failback restores a value that no checkpoint shows as compacted",
             recopies::unrecorded_compaction,
+        ),
+        (
+            "formerly-compacted",
+            "a mirror's failback restores a value of a topic that is no longer compacted",
+            recopies::former_compaction,
         ),
         (
             "deleted",

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::switches::{command, failback};
 use super::{ensure_values, write, write_topic};
@@ -10,7 +10,7 @@ use crate::batch::{self, Batch};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::rig::client::Client;
 use crate::cluster::rig::wait_for;
-use crate::disaster::drill::{self, at};
+use crate::disaster::drill::{self, MIRROR, at};
 use crate::disaster::lab::{Lab, Software};
 use crate::disaster::{log, workload};
 use crate::machine::now_ms;
@@ -33,12 +33,19 @@ fn switch_back(lab: &Lab, old: &Nodes, new: &Nodes) -> Result<String> {
     lab.succeeds(&(command("promote", old) + " --yes")).map(|_| done)
 }
 
-pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
-    let mut old = lab.cluster("old", Software::Ottla, 1)?;
-    let settings = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+fn alter(lab: &Lab, nodes: &Nodes, setting: &str) -> Result<()> {
+    lab.succeeds(&format!("kafka-configs {} --alter --topic table --add-config {setting}", at(nodes)))
+        .map(drop)
+}
+
+/// Returns an old source whose tail has replaced the only value of `table`, and the new primary, which has this `policy`.
+fn compacted_by_tail(lab: &Lab, policy: &str) -> Result<[Nodes; 2]> {
+    let old = lab.cluster("old", Software::Ottla, 1)?;
+    let settings = [("cleanup.policy", policy), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     workload::create_topic(&old, "table", 1, &settings)?;
     put(&old, b"key", b"first")?;
     let new = fail_over(lab, &old)?;
+    alter(lab, &old, "cleanup.policy=compact")?;
     put(&old, b"key", b"stray")?;
     wait_for("the log cleaner", || {
         put(&old, b"other", b"roll")?;
@@ -46,10 +53,25 @@ pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
         ensure!(log.values().all(|value| value != "first"), "the first value is still there");
         Ok(())
     })?;
+    Ok([old, new])
+}
 
+pub fn former_compaction(lab: &Lab) -> Result<()> {
+    let [mut old, new] = compacted_by_tail(lab, "delete")?;
+    alter(lab, &old, "cleanup.policy=delete")?;
+    old.stop(1)?;
+    fs::remove_file(old.node(1).data().join("cleaner-offset-checkpoint"))?;
+    drill::heal(&mut old)?;
+    let done = switch_back(lab, &old, &new)?;
+    ensure_values(&old, "table", &["first"])?;
+    ensure!(done.contains("differs in size"), "the topic was copied again for another reason: {done}");
+    Ok(())
+}
+
+pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
+    let [mut old, new] = compacted_by_tail(lab, "compact")?;
     // A kill between the swap of the segments and the checkpoint leaves the same files.
-    let no_compaction = "min.compaction.lag.ms=3600000";
-    lab.succeeds(&format!("kafka-configs {} --alter --topic table --add-config {no_compaction}", at(&old)))?;
+    alter(lab, &old, "min.compaction.lag.ms=3600000")?;
     old.stop(1)?;
     fs::remove_file(old.node(1).data().join("cleaner-offset-checkpoint"))?;
     drill::heal(&mut old)?;
@@ -68,10 +90,35 @@ fn diverged(lab: &Lab) -> Result<[Nodes; 2]> {
     Ok([old, new])
 }
 
+/// Runs a failback up to its last step, in which it commits the saved offsets.
+fn interrupt_before_the_offsets(lab: &Lab, old: &Nodes, new: &Nodes) -> Result<()> {
+    // A first run, which cannot save the tail, creates the mirror. Its settings have the time in the directory's name.
+    let obstacle = lab.dir.join("tail/table-0");
+    fs::create_dir(lab.dir.join("tail"))?;
+    fs::write(&obstacle, "")?;
+    lab.fails(&failback(old, new), "failed to save the tail")?;
+    fs::remove_file(obstacle)?;
+    let settings =
+        lab.succeeds(&format!("kafka-configs {} --describe --topic __ottla_mirror.{MIRROR}", at(old)))?;
+    let (_, rest) = settings.split_once("\"current_at_ms\":").context("the mirror has no release time")?;
+    let dir = lab
+        .dir
+        .join(format!("tail/offsets.{}", rest.chars().take_while(char::is_ascii_digit).collect::<String>()));
+    fs::create_dir(&dir)?;
+    fs::write(dir.join("damaged"), "")?;
+    lab.fails(&failback(old, new), "failed to read the groups' offsets")?;
+    Ok(fs::remove_file(dir.join("damaged"))?)
+}
+
 pub fn own_group(lab: &Lab) -> Result<()> {
     let [old, new] = diverged(lab)?;
     lab.succeeds(&format!("group reset late -b {} -t table --to 2", old.bootstrap()))?;
     put(&new, b"other", b"later")?;
+    interrupt_before_the_offsets(lab, &old, &new)?;
+    let elsewhere = failback(&old, &new).replace("--save-tail tail", "--save-tail other");
+    lab.fails(&elsewhere, "give the same --save-tail")?;
+    lab.fails(&(command("promote", &old) + " --yes"), "has not committed the groups' offsets")?;
+    lab.fails(&(command("failover", &old) + " --latest --yes"), "again yet: table")?;
     switch_back(lab, &old, &new)?;
     let found = log::committed_offsets(&old, "late", "table", 1)?;
     ensure!(found == [0], "the group that only the old source had is at {found:?}");

@@ -143,7 +143,8 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
 
 pub(super) fn incomplete(topics: &[String]) -> String {
     let mut out = format!(
-        "the failback has not copied these topics again yet: {}. Their old records are only in the files that it has saved",
+        "the failback has not copied these topics again yet: {}. Their old records or their groups' offsets are only in the files \
+         that it has saved",
         names(topics)
     );
     if topics.iter().any(|name| name == "_schemas") {

@@ -298,3 +298,18 @@ fn a_crash_after_the_policy_changed_loses_nothing() {
     let (log, _) = bench.open_with(&options).unwrap();
     assert_eq!(rows(&log), ["1 b=1", "2 a=2", "4 c=2"]);
 }
+
+#[test]
+fn a_range_is_measured_across_segments_and_gaps() {
+    let bench = Bench::new(config());
+    let mut log = four(&bench);
+    let size = u64::from(log.segments().next().unwrap().1);
+    let batches = |log: &Log, ranges: [(i64, i64); 5]| {
+        ranges.map(|(from, to)| log.bytes_between(from, to).unwrap().map(|bytes| bytes / size))
+    };
+    let ranges = [(0, 4), (0, 2), (1, 3), (3, 4), (4, 4)];
+    assert_eq!(batches(&log, ranges), [4, 2, 2, 1, 0].map(Some));
+    compact(&mut log, NOW);
+    assert_eq!(batches(&log, ranges), [2, 0, 1, 1, 0].map(Some));
+    assert_eq!(batches(&log, [(-1, 2), (0, 5), (3, 2), (5, 5), (-2, -1)]), [None; 5]);
+}
