@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_controller::{DamagedLog, LocalBroker};
 use ottla_log::fs::{Disk, OpenMode, SimDisk};
-use ottla_log::{CheckpointKind, DirOptions, LogDir};
+use ottla_log::{CheckpointKind, DirOptions, LogDir, PartitionDir};
 use ottla_metadata::image::directory::LOST;
 use ottla_protocol::messages::AssignReplicasToDirsRequest;
 use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
@@ -182,7 +182,10 @@ impl World {
         let host = &mut self.nodes[node];
         let Some(process) = host.process.as_ref().filter(|it| it.lifecycle.serving) else { return };
         if process.damaged.is_empty() {
-            return host.damage = None;
+            // A replica that was reassigned while its broker was down is not opened until it is assigned to it again.
+            let path = |(topic, index)| process.dir.partition_path(&PartitionDir::current(topic, index));
+            host.damage.take_if(|it| !process.unopened.names().any(|name| it.is_in(&path(name))));
+            return;
         }
         let (mut topics, mut is_leaderless) = (Vec::new(), false);
         for (topic_id, index) in &process.damaged {
