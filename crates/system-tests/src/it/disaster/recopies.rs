@@ -38,12 +38,14 @@ fn alter(lab: &Lab, nodes: &Nodes, setting: &str) -> Result<()> {
         .map(drop)
 }
 
-/// Returns an old source whose tail has replaced the only value of `table`, and the new primary, which has this `policy`.
+/// Returns an old source whose tail has replaced the first value of `table`, and the new primary, which has this `policy`.
 fn compacted_by_tail(lab: &Lab, policy: &str) -> Result<[Nodes; 2]> {
     let old = lab.cluster("old", Software::Ottla, 1)?;
     let settings = [("cleanup.policy", policy), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     workload::create_topic(&old, "table", 1, &settings)?;
     put(&old, b"key", b"first")?;
+    // Without a batch after the gap, a truncation would empty the log, and the mirror would copy the value back anyway.
+    put(&old, b"kept", b"second")?;
     let new = fail_over(lab, &old)?;
     alter(lab, &old, "cleanup.policy=compact")?;
     put(&old, b"key", b"stray")?;
@@ -63,7 +65,7 @@ pub fn former_compaction(lab: &Lab) -> Result<()> {
     fs::remove_file(old.node(1).data().join("cleaner-offset-checkpoint"))?;
     drill::heal(&mut old)?;
     let done = switch_back(lab, &old, &new)?;
-    ensure_values(&old, "table", &["first"])?;
+    ensure_values(&old, "table", &["first", "second"])?;
     ensure!(done.contains("differs in size"), "the topic was copied again for another reason: {done}");
     Ok(())
 }
@@ -76,7 +78,7 @@ pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
     fs::remove_file(old.node(1).data().join("cleaner-offset-checkpoint"))?;
     drill::heal(&mut old)?;
     switch_back(lab, &old, &new)?;
-    ensure_values(&old, "table", &["first"])
+    ensure_values(&old, "table", &["first", "second"])
 }
 
 /// Returns an old source that has a tail in the compacted topic `table`, and the new primary.
