@@ -272,8 +272,10 @@ impl BrokerLifecycle {
 
     /// Notes that the quorum has another leader, which should get a heartbeat at once.
     pub fn controller_changed(&mut self) {
-        if matches!(self.phase, Phase::Running) {
-            self.pause_ms = Some(0);
+        match &mut self.phase {
+            Phase::Registering(registering) => registering.controller_changed(),
+            Phase::Running => self.pause_ms = Some(0),
+            _ => {}
         }
     }
 

@@ -14,8 +14,10 @@ use super::{
 #[derive(Debug)]
 pub(super) struct Registering {
     until_ms: i64,
-    /// The time of the first DUPLICATE_BROKER_REGISTRATION.
+    /// The start of the current controller's uninterrupted series of DUPLICATE_BROKER_REGISTRATION errors.
     duplicate_since_ms: Option<i64>,
+    /// The time of the last such error from any controller.
+    last_duplicate_ms: Option<i64>,
     /// Whether the next request removes the previous incarnation.
     unregisters: bool,
 }
@@ -23,7 +25,12 @@ pub(super) struct Registering {
 impl Registering {
     pub(super) fn new(settings: &LifecycleSettings, now_ms: i64) -> Registering {
         let until_ms = now_ms.saturating_add(settings.registration_timeout_ms.max(1));
-        Registering { until_ms, duplicate_since_ms: None, unregisters: false }
+        Registering { until_ms, duplicate_since_ms: None, last_duplicate_ms: None, unregisters: false }
+    }
+
+    /// Restarts the wait for the previous incarnation, because a new controller gives every broker a full session.
+    pub(super) fn controller_changed(&mut self) {
+        self.duplicate_since_ms = None;
     }
 
     /// Returns the next request and its timeout.
@@ -77,19 +84,23 @@ impl Registering {
         if self.unregisters {
             return Ok(0);
         }
-        // If the earlier session does not expire, another broker is using the id.
         let session_ms = settings.session_timeout_ms;
-        let may_expire = self.duplicate_since_ms.is_none_or(|at| now_ms - at < session_ms + session_ms / 4);
+        let margin_ms = session_ms / 4;
+        // A late response proves nothing: it may have been decided long ago, or by a controller that has just taken over.
+        if self.last_duplicate_ms.is_some_and(|at| now_ms - at > BACKOFF_MS + margin_ms) {
+            self.duplicate_since_ms = None;
+        }
+        // If the earlier session does not expire, another broker is using the id.
+        let may_expire = now_ms - *self.duplicate_since_ms.get_or_insert(now_ms) < session_ms + margin_ms;
         if !(is_duplicate && may_expire && has_time) {
             error!("[BrokerLifecycleManager id={id}] {why}");
             return Err(why);
         }
-        if self.duplicate_since_ms.is_none() {
+        if self.last_duplicate_ms.replace(now_ms).is_none() {
             info!(
                 "[BrokerLifecycleManager id={id}] {why}; waiting, because the session of this broker's previous \
                  incarnation can last for {session_ms} ms"
             );
-            self.duplicate_since_ms = Some(now_ms);
         }
         Ok(BACKOFF_MS)
     }

@@ -213,6 +213,35 @@ fn registration_waits_for_an_earlier_session_but_not_for_another_broker() {
 }
 
 #[test]
+fn registration_waits_a_full_session_after_a_controller_change_or_outage() {
+    for is_change in [true, false] {
+        let mut broker = Broker::starting();
+        while broker.now_ms < 8_000 {
+            broker.register(ErrorCode::DuplicateBrokerRegistration);
+        }
+        match is_change {
+            true => broker.lifecycle.controller_changed(),
+            false => broker.now_ms += 4_000,
+        }
+        let resumed_ms = broker.now_ms;
+        while broker.lifecycle.end().is_none() {
+            broker.register(ErrorCode::DuplicateBrokerRegistration);
+        }
+        assert!((11_250..12_000).contains(&(broker.now_ms - resumed_ms)), "{}", broker.now_ms);
+    }
+}
+
+#[test]
+fn controller_changes_do_not_extend_the_registration_timeout() {
+    let mut broker = Broker::starting();
+    while broker.lifecycle.end().is_none() {
+        broker.lifecycle.controller_changed();
+        broker.register(ErrorCode::DuplicateBrokerRegistration);
+    }
+    assert_eq!(broker.now_ms, 60_000);
+}
+
+#[test]
 fn a_broker_stops_if_it_cannot_report_a_failed_directory() {
     let mut broker = Broker::running();
     broker.host.states[1] = DirState::Offline;
