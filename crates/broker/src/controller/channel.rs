@@ -2,8 +2,8 @@
 //! controller while it is active, and otherwise over the leader's controller listener.
 //!
 //! A request is retried until the caller's timeout: after `NOT_CONTROLLER`, after a broken connection and while the
-//! quorum has no leader. A leader change triggers an immediate retry. The connections run on a dedicated thread, so
-//! callers need no runtime.
+//! quorum has no leader. A leader change triggers an immediate retry, also one that only [`super::leader_search`] has
+//! found. The connections run on a dedicated thread, so callers need no runtime.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use ottla_client::{Backoff, CallError, Connection, Options, Peer, PeerEvent, Pee
 use ottla_protocol::wire::Request;
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_quorum::Handle;
+use ottla_raft::HostPort;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -189,9 +190,22 @@ impl Channel {
         self.0.runtime.spawn(work).await.unwrap_or(Err(Unavailable::Stopped))
     }
 
-    /// Whether this node's own controller is the active one.
+    /// Whether this node's own controller is the active one, and no voter has reported a successor.
     pub(crate) fn leads(&self) -> bool {
-        self.0.lead.is_active()
+        let leadership = self.0.lead.get();
+        leadership.active.is_some() && leadership.reported.is_none()
+    }
+
+    /// Returns the addresses of the voters other than this node.
+    pub(super) fn other_voters(&self) -> Vec<HostPort> {
+        let status = self.0.quorum.status();
+        let others = status.voters.iter().filter(|voter| voter.key.id != self.0.own_id);
+        others.filter_map(|voter| voter.endpoints.get(&self.0.listener).cloned()).collect()
+    }
+
+    /// Sends requests to `leader` from now on. Returns false, and does nothing, if it or a later leader is already known.
+    pub(super) fn redirect(&self, leader: i32, epoch: i32) -> bool {
+        self.0.lead.report(leader, epoch)
     }
 
     /// Returns the part of this node's version range of a forwarded API that the active controller supports, if any.
@@ -287,10 +301,15 @@ impl Channel {
         if self.leads() {
             let (request, origin) = (request.clone(), Origin { version: R::VERSION, own_process: true });
             let decided = self.decide(move |cx| request.decide(cx, origin));
-            return match tokio::time::timeout(attempts.left(), decided).await {
-                Ok(result) => result.map(|(response, _)| response).inspect(|_| self.note_response::<R>(None)),
-                Err(_) => Err(Unavailable::TimedOut),
+            let decided = tokio::time::timeout(attempts.left(), decided);
+            // A controller whose disk is stalled does not notice that it has been replaced.
+            let replaced = async { attempts.changes.wait_for(|it| it.reported.is_some()).await.is_ok() };
+            let result = tokio::select! {
+                biased;
+                result = decided => result.unwrap_or(Err(Unavailable::TimedOut)),
+                true = replaced => Err(Unavailable::NotController),
             };
+            return result.map(|(response, _)| response).inspect(|_| self.note_response::<R>(None));
         }
         attempts.call(self, &**request, R::VERSION, &|version| Ok(request.fitted(version))).await
     }
@@ -310,7 +329,8 @@ impl Channel {
     /// Returns the quorum leader's address, unless it is unknown or this node is the leader.
     fn leader(&self) -> Option<Peer> {
         let status = self.0.quorum.status();
-        let id = status.leader.filter(|&id| id != self.0.own_id)?;
+        let reported = self.0.lead.get().reported.map(|(leader, _)| leader);
+        let id = reported.or(status.leader).filter(|&id| id != self.0.own_id)?;
         if let Some(at) = status.voters.endpoints(id).get(&self.0.listener) {
             return Some(Peer { id, host: at.host.clone(), port: at.port });
         }

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::machine_name::machine_name;
 use super::start::resolve;
-use super::{Channel, ControllerHost};
+use super::{Channel, ControllerHost, leader_search};
 use crate::lifecycle::Phase;
 use crate::partition::ReplicaManager;
 use crate::storage::dirs::Dir;
@@ -96,7 +96,7 @@ impl Heartbeats {
             let sleep_ms = match step {
                 LifecycleStep::Send { id, request, timeout_ms } => {
                     // This abandons a request that the controlled shutdown has superseded.
-                    in_flight = Some((id, Box::pin(send(channel, request, timeout_ms))));
+                    in_flight = Some((id, Box::pin(send(channel, replicas, request, timeout_ms))));
                     // The lifecycle may have a timer although a request is in flight.
                     0
                 }
@@ -151,7 +151,12 @@ fn settings(replicas: &ReplicaManager) -> LifecycleSettings {
     settings
 }
 
-async fn send(channel: &Channel, request: LifecycleRequest, timeout_ms: i64) -> LifecycleResponse {
+async fn send(
+    channel: &Channel,
+    replicas: &Arc<ReplicaManager>,
+    request: LifecycleRequest,
+    timeout_ms: i64,
+) -> LifecycleResponse {
     let timeout = Duration::from_millis(timeout_ms.unsigned_abs());
     let response = match request {
         LifecycleRequest::Register(it) => channel.request(it, timeout).await.map(LifecycleResponse::Register),
@@ -159,7 +164,10 @@ async fn send(channel: &Channel, request: LifecycleRequest, timeout_ms: i64) -> 
             channel.request(it, timeout).await.map(LifecycleResponse::Unregister)
         }
         LifecycleRequest::Heartbeat(it) => {
-            channel.request(it, timeout).await.map(LifecycleResponse::Heartbeat)
+            let response = channel.request(it, timeout).await;
+            response
+                .map(LifecycleResponse::Heartbeat)
+                .inspect_err(|_| leader_search::start(channel, replicas))
         }
         LifecycleRequest::Offer(it) => channel.request(it, timeout).await.map(LifecycleResponse::Offer),
     };

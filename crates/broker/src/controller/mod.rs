@@ -29,6 +29,7 @@ mod forward;
 mod heartbeats;
 mod internal_topics;
 mod lead;
+mod leader_search;
 mod machine_name;
 mod metrics;
 pub(crate) mod producer_ids;

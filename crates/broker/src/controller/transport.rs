@@ -20,7 +20,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::wire::{Message, Request as WireRequest};
 use ottla_quorum::{Handle, Transport};
-use ottla_raft::{Destination, Fault, Request, Response};
+use ottla_raft::{Destination, Fault, ReplicaKey, Request, Response, message};
 use tokio::sync::mpsc;
 use tracing::debug;
 
@@ -162,6 +162,28 @@ async fn probe(peers: &Peers, quorum: &Handle, peer: &Peer) {
         && error.is_refused()
     {
         quorum.peer_refused(peer.id);
+    }
+}
+
+/// Returns the leader that a controller knows, and its epoch.
+///
+/// A Fetch in epoch 0 is always rejected, with the current leader. Unlike DescribeQuorum, it checks the cluster id, and needs no
+/// further ACL.
+pub(super) async fn known_leader(to: &Connection, cluster_id: &str) -> Option<(i32, i32)> {
+    let fetch = message::FetchRequest {
+        cluster_id: Some(cluster_id.to_owned()),
+        replica: ReplicaKey { id: -1, directory: None },
+        epoch: 0,
+        offset: 0,
+        last_epoch: 0,
+        high_watermark: -1,
+        max_wait_ms: 0,
+        max_bytes: 1,
+    };
+    let version = to.version_of::<FetchRequest>().ok()?;
+    match wire::fetched(to.call_at(version, &wire::fetch(&fetch, version)).await.ok()?)? {
+        Response::Fetch(response) => Some((response.leader.id?, response.leader.epoch)),
+        _ => None,
     }
 }
 
