@@ -4,6 +4,9 @@
 //! fate whether the broker is dead. The broker returns the address that it sees the connection come from. If that is not the
 //! controller's own, or the broker is Apache Kafka and returns none, there may be a proxy, whose exit proves nothing.
 //!
+//! All of that can also happen to a running broker, if only its path to the controllers fails. The active controller therefore
+//! queries the other brokers first, and waits while one of them has an open replication connection with it.
+//!
 //! The active controller then moves the broker's leaderships immediately. As in Kafka, the broker stays in Metadata
 //! responses until its session expires, because some clients drop the requests that they have queued for a broker that
 //! disappears.
@@ -16,7 +19,7 @@
 //! meant for controllers). Standby controllers watch too, so that the next active controller knows which brokers it has
 //! reached. `ottla.early.fencing.enable=false` disables all of this.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -26,8 +29,8 @@ use ottla_controller::BrokerWatch;
 use ottla_metadata::{Decision, Image};
 use ottla_protocol::messages::ApiVersionsRequest;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 use super::ControllerHost;
@@ -35,6 +38,12 @@ use crate::partition::ReplicaManager;
 
 /// The client software name with which a controller asks for its address in ApiVersions.
 pub(crate) const LIVENESS_SOFTWARE: &str = "ottla-liveness";
+/// The client software name with which a controller requests a broker's replication peers in ApiVersions.
+pub(crate) const PEERS_SOFTWARE: &str = "ottla-replication-peers";
+/// How long a broker that does not respond to that request can delay a failover.
+const PEERS_TIMEOUT: Duration = Duration::from_millis(300);
+/// The additional backoff while a broker that seems dead still replicates.
+const REPLICATING_BACKOFF: Duration = Duration::from_millis(50);
 /// The connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for committing the fencing decision.
@@ -94,7 +103,7 @@ fn is_up(image: &Image, id: i32, epoch: i64) -> bool {
 /// Watches one broker for the duration of one broker epoch.
 async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
     let (replicas, mut watch) = (&controller.replicas, BrokerWatch::default());
-    let (own, mut was_direct) = (replicas.node_id(), true);
+    let (own, mut was_direct, mut was_replicating) = (replicas.node_id(), true, false);
     loop {
         match connect(replicas, id, "controller", "liveness").await {
             Ok(connection) => {
@@ -106,6 +115,7 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
                     );
                 }
                 watch.connected(is_direct);
+                was_replicating = false;
                 let reason = connection.closed().await;
                 watch.closed(matches!(reason, CloseReason::Ended));
                 debug!("the connection to broker {id} ended: {reason}");
@@ -114,10 +124,20 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
             }
             Err(Some(ConnectError::Refused { at })) => {
                 let is_dead = watch.refused(controller.heartbeat_connections.is_open(id));
-                if is_dead && controller.fence_lost_broker(id, epoch).await {
-                    info!(
-                        "[QuorumController id={own}] early fencing of broker {id}: its connection closed and {at} refuses new connections"
-                    );
+                if is_dead && controller.is_active() {
+                    if let Some(peer) = find_replication_peer(replicas, id).await {
+                        if !std::mem::replace(&mut was_replicating, true) {
+                            info!(
+                                "[QuorumController id={own}] not fencing broker {id} early: {at} refuses new connections, \
+                                 but its replication connection with broker {peer} is open"
+                            );
+                        }
+                        sleep(REPLICATING_BACKOFF).await;
+                    } else if controller.fence_lost_broker(id, epoch).await {
+                        info!(
+                            "[QuorumController id={own}] early fencing of broker {id}: its connection closed and {at} refuses new connections"
+                        );
+                    }
                 }
             }
             Err(_) => watch.unreachable(),
@@ -128,13 +148,53 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
 
 /// Returns whether the broker sees the connection come from this end of it.
 async fn is_direct(connection: &Connection) -> bool {
+    has_feature(connection, LIVENESS_SOFTWARE, &client_address_feature(connection.local_address())).await
+}
+
+/// Returns whether the broker lists the feature `name` for this client software.
+async fn has_feature(connection: &Connection, software: &str, name: &str) -> bool {
     let request = ApiVersionsRequest {
-        client_software_name: LIVENESS_SOFTWARE.to_owned(),
+        client_software_name: software.to_owned(),
         client_software_version: "1".to_owned(),
     };
-    let own = client_address_feature(connection.local_address());
     let response = connection.call(&request).await;
-    response.is_ok_and(|response| response.supported_features.iter().any(|feature| feature.name == own))
+    response.is_ok_and(|response| response.supported_features.iter().any(|feature| feature.name == name))
+}
+
+/// Returns a broker that has an open replication connection with broker `id`, unless `id` has no leadership left to lose.
+async fn find_replication_peer(replicas: &Arc<ReplicaManager>, id: i32) -> Option<i32> {
+    let (own, image) = (replicas.node_id(), replicas.image());
+    if !image.is_active(id) {
+        return None;
+    }
+    if replication_peers(replicas).contains(&id) {
+        return Some(own);
+    }
+    let mut queries = JoinSet::new();
+    for other in image.brokers.values().filter(|it| it.is_active() && it.id != id && it.id != own) {
+        let (replicas, other) = (replicas.clone(), other.id);
+        queries.spawn(timeout(PEERS_TIMEOUT, async move {
+            let connection = connect(&replicas, other, "controller", "peers").await.ok()?;
+            has_feature(&connection, PEERS_SOFTWARE, &peer_feature(id)).await.then_some(other)
+        }));
+    }
+    while let Some(outcome) = queries.join_next().await {
+        if let Ok(Ok(Some(peer))) = outcome {
+            return Some(peer);
+        }
+    }
+    None
+}
+
+/// Returns the brokers with which this node has an open replication connection that was used within a session timeout.
+pub(crate) fn replication_peers(replicas: &ReplicaManager) -> BTreeSet<i32> {
+    let (brokers, session_ms) = (replicas.brokers(), replicas.static_config().broker.session_timeout_ms);
+    brokers.links.peers(brokers.now_ms() - i64::from(session_ms))
+}
+
+/// Returns the name of the feature with which a broker lists one of those.
+pub(crate) fn peer_feature(id: i32) -> String {
+    format!("ottla.replication.peer={id}")
 }
 
 /// Returns the name of the feature with which a broker returns a controller's address.
@@ -182,9 +242,13 @@ impl ControllerHost {
         self.submit(mark_suspect, |_| {});
     }
 
-    /// Fences a dead broker at `epoch`. Returns false if this node is not the active controller or it was
-    /// already done.
+    /// Fences a dead broker at `epoch`. Returns false if this node is not the active controller, the broker is back, or it
+    /// was already done.
     async fn fence_lost_broker(&self, id: i32, epoch: i64) -> bool {
+        // The broker may have reconnected, and renewed its lease, while the other brokers were queried.
+        if self.heartbeat_connections.is_open(id) {
+            return false;
+        }
         let fenced = self.committed(TIMEOUT_MS, move |cx| cx.controller.fence_lost_broker(id, epoch));
         fenced.await.is_ok_and(|(fenced, _)| fenced)
     }

@@ -199,6 +199,13 @@ async fn fetch_from(
         Ok(version) => version,
         Err(error) => return Ended::Failed(error.to_string()),
     };
+    let link = replicas.brokers().links.open(fetcher.leader, replicas.brokers().now_ms());
+    // Without a fetch in flight, the loop below does not notice the end of the connection.
+    let (closed, watched) = (connection.closed(), link.clone());
+    tokio::spawn(async move {
+        closed.await;
+        watched.close();
+    });
     loop {
         fetcher.apply_changes(states);
         let offsets = states.evaluate(Instant::now(), replicas.brokers().now_ms());
@@ -236,6 +243,7 @@ async fn fetch_from(
         match response {
             Ok(response) => {
                 fetcher.fetches.add(1);
+                link.touch(replicas.brokers().now_ms());
                 let received = Instant::now();
                 if let Err(why) = handle_response(&mut session, states, response, max_backoff) {
                     debug!("[ReplicaFetcher leaderId={}] {why}", fetcher.leader);

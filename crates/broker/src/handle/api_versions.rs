@@ -6,7 +6,9 @@ use ottla_protocol::messages::{ApiVersionsRequestView, ApiVersionsResponse};
 use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
 
 use super::envelope::is_forwardable;
-use crate::controller::broker_liveness::{LIVENESS_SOFTWARE, client_address_feature};
+use crate::controller::broker_liveness::{
+    LIVENESS_SOFTWARE, PEERS_SOFTWARE, client_address_feature, peer_feature, replication_peers,
+};
 use crate::reply::{CloseReason, Outcome, ReplyTo};
 use crate::request::Call;
 
@@ -49,6 +51,10 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Cl
     if request.client_software_name == LIVENESS_SOFTWARE {
         let name = client_address_feature(call.context.address);
         response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
+    }
+    if request.client_software_name == PEERS_SOFTWARE {
+        let feature = |id| SupportedFeatureKey { name: peer_feature(id), min_version: 1, max_version: 1 };
+        response.supported_features.extend(replication_peers(&services.replicas).into_iter().map(feature));
     }
     call.reply(&response)
 }

@@ -50,6 +50,16 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         params.max_bytes = params.max_bytes.min(quotas.max_bytes());
         params.min_bytes = params.min_bytes.min(params.max_bytes);
     }
+    if let Reader::Replica { id, .. } = params.reader {
+        let brokers = services.replicas.brokers();
+        let now_ms = brokers.now_ms();
+        match call.context.follower_link.get() {
+            Some(link) => link.touch(now_ms),
+            // Authorization removes all topics if the principal may not fetch as a follower.
+            None if request.topics.is_empty() => {}
+            None => _ = call.context.follower_link.set(brokers.links.open(id, now_ms)),
+        }
+    }
     // A follower's cache is its connection's own, so it needs no shortcut.
     let unused = LastSession::default();
     call.context.set_follower(params.replica().is_some());

@@ -159,6 +159,12 @@ impl Connection {
                 }
                 Drained::Muted => Box::pin(self.wait_until_unmuted()).await?,
                 Drained::Empty | Drained::Blocked => {
+                    // A delayed fetch keeps the context alive, which must not hold up the failover.
+                    if self.is_eof
+                        && let Some(link) = self.context.follower_link.get()
+                    {
+                        link.close();
+                    }
                     if self.is_eof && self.delayed.is_empty() {
                         return Ok(());
                     }

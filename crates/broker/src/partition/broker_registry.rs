@@ -24,6 +24,7 @@ use crate::partition::Partition;
 use crate::partition::controller_contact::ControllerContact;
 use crate::partition::fetch_queue::FetchQueue;
 use crate::partition::log_start::LogStartQueues;
+use crate::partition::replication_links::ReplicationLinks;
 use crate::partition::tier::RemoteTier;
 
 /// A registered broker, as far as replication is concerned.
@@ -60,6 +61,8 @@ pub(crate) struct BrokerRegistry {
     proposed: Notify,
     /// The partitions that the replica fetchers must look at again.
     pub(crate) fetch_queue: FetchQueue,
+    /// The open connections to leaders and from followers.
+    pub(crate) links: ReplicationLinks,
     /// The partitions whose DeleteRecords waits for a checkpoint.
     pub(crate) log_starts: Arc<LogStartQueues>,
     /// The leader and follower replication quotas.
@@ -120,6 +123,7 @@ impl BrokerRegistry {
             proposals: Mutex::default(),
             proposed: Notify::new(),
             fetch_queue: FetchQueue::default(),
+            links: ReplicationLinks::default(),
             log_starts: Arc::default(),
             leader_quota: Throttle::new(windows.0, windows.1),
             follower_quota: Throttle::new(windows.0, windows.1),

@@ -25,6 +25,7 @@ mod read;
 mod relocate;
 mod replica_host;
 mod replica_manager;
+pub(crate) mod replication_links;
 mod role;
 mod summary;
 mod table;

@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use crate::controller::{Client, Unavailable};
 use crate::coordinator::MemberConnection;
 use crate::fetch::{FetchSessionCache, LastSession};
+use crate::partition::replication_links::ReplicationLink;
 use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::early::EarlyLogin;
 use crate::request::session::Session;
@@ -58,6 +59,8 @@ pub(crate) struct RequestContext {
     pub(crate) replica_session: FetchSessionCache,
     /// Whether the last Fetch came from a follower.
     is_follower: AtomicBool,
+    /// Set once a follower has fetched here: shows the controller that the follower is running.
+    pub(crate) follower_link: OnceLock<Arc<ReplicationLink>>,
     /// The fetch session that a consumer last used on this connection.
     pub(crate) last_session: LastSession,
     /// Cached authorization results for Produce.
@@ -89,6 +92,7 @@ impl RequestContext {
             forwarded_token: Mutex::default(),
             replica_session: FetchSessionCache::for_follower(),
             is_follower: AtomicBool::new(false),
+            follower_link: OnceLock::new(),
             last_session: LastSession::default(),
             permits: Mutex::default(),
             channel: Channel::default(),

@@ -5,11 +5,12 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use ottla_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use ottla_protocol::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest};
 use ottla_protocol::wire::Message;
 
+use crate::fetch::{long_poll, part};
 use crate::replicas::register;
-use crate::support::{Client, Server, TEST_TIMEOUT, decode};
+use crate::support::{Client, Server, TEST_TIMEOUT, decode, wait_until};
 
 /// Broker 2, which leads the only partition of the cluster.
 struct Broker {
@@ -78,7 +79,7 @@ fn relay_frame(from: &mut TcpStream, to: &mut TcpStream) -> Vec<u8> {
 fn is_deposed(server: &Server, within: Duration) -> bool {
     let (mut client, start) = (server.client(), Instant::now());
     let all = MetadataRequest { topics: None, ..Default::default() };
-    while client.call(12, &all).topics[0].partitions[0].leader_id == 2 {
+    while client.call(12, &all).topics.iter().any(|topic| topic.partitions[0].leader_id == 2) {
         if start.elapsed() > within {
             return false;
         }
@@ -95,6 +96,32 @@ fn unreachable_broker_stays_leader_while_its_heartbeat_connection_is_open() {
     assert!(!is_deposed(&server, Duration::from_secs(1)));
     drop(heartbeats);
     assert!(is_deposed(&server, TEST_TIMEOUT));
+}
+
+/// Whether the node reports a replication connection with broker 2.
+fn is_peer(server: &Server) -> bool {
+    let request = ApiVersionsRequest {
+        client_software_name: "ottla-replication-peers".into(),
+        client_software_version: "1".into(),
+    };
+    let features = server.client().call(3, &request).supported_features;
+    features.iter().any(|feature| feature.name == "ottla.replication.peer=2")
+}
+
+#[test]
+fn unreachable_broker_stays_leader_while_it_replicates() {
+    let server = Server::with("broker.session.timeout.ms=600000");
+    let broker = Broker::join(&server, true);
+    server.topic_on("followed", vec![1, 2]);
+    let mut follower = server.client();
+    // The fetch is still delayed when its connection closes.
+    follower.send(12, &FetchRequest { replica_id: 2, ..long_poll(600_000, &[part("followed", 0, 0)]) });
+    wait_until("the node has the fetch", || is_peer(&server));
+    drop(broker);
+    assert!(!is_deposed(&server, Duration::from_secs(1)));
+    drop(follower);
+    assert!(is_deposed(&server, TEST_TIMEOUT));
+    assert!(!is_peer(&server));
 }
 
 #[test]
