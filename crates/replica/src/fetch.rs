@@ -158,7 +158,11 @@ impl Replica {
             }
             found => Some(found),
         };
-        let diverging = match compare_ends(fetch.offset, fetch.last_epoch, start, end, end_of_epoch) {
+        let ends = match self.copied_tail.divergence(fetch, reader) {
+            Some(at) => Ends::Diverging(at),
+            None => compare_ends(fetch.offset, fetch.last_epoch, start, end, end_of_epoch),
+        };
+        let diverging = match ends {
             Ends::OutOfRange => return Err(ErrorCode::OffsetOutOfRange.into()),
             Ends::Diverging(at) => Some(at),
             Ends::Match => None,

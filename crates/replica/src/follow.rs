@@ -10,6 +10,7 @@ use ottla_replication::follower::{
 };
 use tracing::{error, info, warn};
 
+use crate::copied_tail::CopiedTail;
 use crate::role::{Role, follower_ends};
 use crate::{Host, Replica};
 
@@ -61,6 +62,23 @@ impl Replica {
                         Some(true) => follower.accept_start(),
                         Some(false) => follower.verify_start(),
                         None => return wait,
+                    }
+                }
+                Next::Fetch(fetch) if matches!(self.copied_tail, CopiedTail::Unverified) => {
+                    match host.is_electable(fetch.leader_epoch) {
+                        Some(true) => self.copied_tail = CopiedTail::None,
+                        Some(false) => {
+                            // Unlike a fetch, this request does not count as progress.
+                            follower.verify_start();
+                            self.copied_tail = CopiedTail::Discarding;
+                        }
+                        None => return wait,
+                    }
+                }
+                Next::Fetch(fetch) if matches!(self.copied_tail, CopiedTail::Discarding) => {
+                    match fetch.high_watermark < fetch.offset {
+                        true => self.truncate(fetch.high_watermark, host),
+                        false => self.copied_tail = CopiedTail::None,
                     }
                 }
                 // A fetch from the log end would let this replica rejoin the ISR with what may be a hole.
@@ -213,6 +231,7 @@ impl Replica {
     }
 
     fn truncate(&mut self, to: i64, host: &impl Host) {
+        let is_copied = self.may_have_copied_tail();
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return };
         let end = log.log_end();
         let new_end = if log.is_remote(to) { log.log_start() } else { to };
@@ -231,7 +250,9 @@ impl Replica {
                     log.accept_gaps()?;
                 }
                 // A release relies on this truncation as it does on the append of a marker.
-                if changed && log.hold().is_some() && log.config().flush_messages < i64::MAX {
+                let is_awaited = log.hold().is_some() && log.config().flush_messages < i64::MAX;
+                // A power loss could bring copied batches back below a later high watermark, where nothing removes them.
+                if changed && (is_awaited || is_copied) {
                     log.sync_emptied_segment()?;
                     log.flush(host.wall_ms())?;
                 }

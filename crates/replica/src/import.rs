@@ -213,6 +213,8 @@ impl Replica {
         if max_epoch >= leader_epoch {
             return Ok(None);
         }
+        self.begin_copying().map_err(AppendRejection::Code)?;
+        let log = self.open_log()?;
         // A compacted source starts before its first batch, and so may the offsets of its groups. `Advance` brings its start.
         let is_compaction_gap = log.config().compact && (0..1 << 30).contains(&(first_offset - end));
         if log.log_start() == end && first_offset != end && !is_compaction_gap {

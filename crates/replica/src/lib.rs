@@ -5,6 +5,7 @@ mod alter_partition;
 mod append;
 mod checkpoints;
 mod compact;
+mod copied_tail;
 mod deprecated;
 mod effects;
 mod fetch;

@@ -8,6 +8,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replication::{Follower, Leader};
 
 use crate::adoption::TierHold;
+use crate::copied_tail::CopiedTail;
 use crate::effects::{Effects, NotifiedOffsets};
 use crate::flush::SegmentFlush;
 use crate::host::Host;
@@ -33,6 +34,7 @@ pub struct Replica {
     pub(crate) segment_flush: SegmentFlush,
     pub(crate) log_start: LogStartCheckpoint,
     pub(crate) import: ImportProgress,
+    pub(crate) copied_tail: CopiedTail,
 }
 
 impl Replica {
@@ -54,6 +56,7 @@ impl Replica {
             segment_flush: SegmentFlush::default(),
             log_start: LogStartCheckpoint::UNTRACKED,
             import: ImportProgress::default(),
+            copied_tail: CopiedTail::None,
         }
     }
 

@@ -9,6 +9,7 @@ use ottla_records::mutant;
 use ottla_replication::leader::{self, Acks, AlterPartitionResult, Assignment, Leader, Progress, Proposal};
 use ottla_replication::{BrokerId, Follower, follower};
 
+use crate::copied_tail::CopiedTail;
 use crate::{Host, Replica};
 
 /// The current role and its state machine.
@@ -43,6 +44,9 @@ impl Replica {
         let leader_epoch = assignment.leader_epoch;
         if self.leader_epoch < leader_epoch {
             log.begin_epoch(leader_epoch);
+        }
+        if self.leader_epoch < leader_epoch || !matches!(self.role, Role::Leads(_)) {
+            self.copied_tail = CopiedTail::None;
         }
         log.confirm();
         let progress = match &mut self.role {
@@ -87,8 +91,11 @@ impl Replica {
         let settings = follower::Settings { fetch_backoff_ms: host.fetch_backoff_ms() };
         let follower =
             Follower::new(leader, leader_epoch, settings, follower_ends(log), log.high_watermark());
+        let has_tail = follower.high_watermark() < log.log_end();
         self.role = Role::Follows(Box::new(follower));
         self.leader_epoch = leader_epoch;
+        self.copied_tail =
+            if has_tail && self.may_have_copied_tail() { CopiedTail::Unverified } else { CopiedTail::None };
         self.forget_copied_producers();
         self.role_changed();
     }

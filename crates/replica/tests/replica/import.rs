@@ -14,6 +14,7 @@ use ottla_replica::{
     AppendRejection, Appended, CompressionBuffers, FollowerRequest, OffsetSpec, Requester, TransactionCheck,
 };
 use ottla_replication::follower::LeaderOffset;
+use ottla_replication::leader::Assignment;
 use uuid::Uuid;
 
 use crate::support::{Member, three};
@@ -33,6 +34,7 @@ impl Cluster {
     fn copying() -> Cluster {
         let mut cluster = Cluster { members: three(), leader: 0 };
         cluster.enter(Some(Phase::Copying), 0, COPYING);
+        cluster.sync_all();
         cluster
     }
 
@@ -192,6 +194,73 @@ fn a_former_leader_drops_its_unreplicated_batches_and_keeps_the_epochs() {
         let log = member.replica.log().expect("open");
         assert_eq!([0, 3, 4].map(|offset| log.epoch_at(offset)), [Some(3), Some(3), Some(5)]);
     }
+}
+
+/// All replicas have the offsets 0 and 1. Replica 1 also has `tail`, and replica 2 leads now.
+fn after_a_leader_change(tail: Vec<u8>) -> Cluster {
+    let mut cluster = Cluster::copying();
+    cluster.append(&[plain(0, 3)]).expect("appended");
+    cluster.sync_all();
+    cluster.append(&[tail]).expect("appended");
+    cluster.members[0].node.is_electable.set(Some(true));
+    cluster.enter(Some(Phase::Copying), 1, COPYING + 1);
+    cluster.sync(2);
+    cluster
+}
+
+#[test]
+fn a_new_leader_copies_nothing_until_the_isr_has_fetched() {
+    let mut cluster = after_a_leader_change(of_producer(2, 1, true));
+    assert_eq!(cluster.append(&[plain(10, 3)]), Err(ErrorCode::NotEnoughReplicas));
+    let Member { replica, node, .. } = &mut cluster.members[0];
+    let request = replica.next_request(node);
+    assert!(matches!(request, FollowerRequest::Fetch(it) if it.offset == 4), "the tail may be committed");
+    cluster.sync(0);
+    cluster.append(&[plain(10, 3)]).expect("appended");
+    assert_eq!(cluster.sync_all(), (0, 12));
+}
+
+#[test]
+fn a_follower_that_missed_the_first_append_truncates_to_it() {
+    // Either log can have the gap.
+    let (open, last) = (of_producer(2, 1, true), plain(10, 3));
+    for (tail, batches) in [(open.clone(), vec![last.clone()]), (last.clone(), vec![open, last])] {
+        let mut cluster = after_a_leader_change(tail);
+        // Replica 1 does not learn that it has left the ISR.
+        shrink_isr(&mut cluster);
+        cluster.append(&batches).expect("appended");
+        assert_eq!(cluster.sync_all(), (0, 12));
+    }
+}
+
+#[test]
+fn a_follower_that_missed_a_leader_epoch_truncates_to_its_high_watermark() {
+    for (phase, leader_epoch) in [(Some(Phase::Copying), COPYING + 2), (None, RELEASING + EPOCH_JUMP)] {
+        let mut cluster = after_a_leader_change(of_producer(2, 1, true));
+        shrink_isr(&mut cluster);
+        cluster.append(&[plain(10, 3)]).expect("appended");
+        cluster.sync(2);
+        cluster.enter(phase, 2, leader_epoch);
+        let Member { replica, node, .. } = &mut cluster.members[0];
+        node.is_electable.set(Some(false));
+        assert!(matches!(replica.next_request(node), FollowerRequest::Offset(_)));
+        assert_eq!(cluster.members[0].end(), 4, "the leader may be lost");
+        assert_eq!(cluster.sync_all(), (0, 12));
+        assert_eq!(cluster.members[0].replica.log().expect("open").first_undecided_offset(), None);
+    }
+}
+
+/// Removes replica 1 from the ISR, without a new leader epoch.
+fn shrink_isr(cluster: &mut Cluster) {
+    let Member { replica, node, config, .. } = cluster.leader();
+    let assignment = Assignment {
+        leader_epoch: COPYING + 1,
+        partition_epoch: COPYING + 2,
+        replicas: vec![1, 2, 3],
+        isr: vec![2, 3],
+        ..Assignment::default()
+    };
+    replica.lead(assignment, config.clone(), node);
 }
 
 #[test]
@@ -363,6 +432,7 @@ fn truncate_waits_for_replicas_outside_the_isr_and_copying_continues() {
     assert_eq!(cluster.sync_all(), (0, 2));
     assert_eq!(truncate(&mut cluster), Verdict::Done);
     cluster.enter(Some(Phase::Copying), 0, RELEASING + 1);
+    cluster.sync_all();
     cluster.append(&[plain(2, RELEASING)]).expect("appended");
     assert_eq!(cluster.sync_all(), (0, 4));
 }
@@ -414,6 +484,7 @@ fn old_message_formats_may_precede_the_first_leader_epoch() {
     assert_eq!(cluster.append(&[message(7), message(8)]).expect("appended").last_epoch, None);
     assert_eq!(cluster.sync_all(), (0, 9));
     cluster.enter(Some(Phase::Copying), 1, COPYING + 1);
+    cluster.sync_all();
     cluster.append(&[plain(9, 3)]).expect("appended");
     assert_eq!(cluster.append(&[message(11)]), Err(ErrorCode::InvalidRecord));
     assert_eq!(cluster.sync_all(), (0, 11));

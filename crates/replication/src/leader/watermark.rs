@@ -64,7 +64,7 @@ impl Leader {
     }
 
     /// Whether `id` is in the ISR, or is proposed for it.
-    pub(super) fn in_maximal_isr(&self, id: BrokerId) -> bool {
+    pub fn in_maximal_isr(&self, id: BrokerId) -> bool {
         let joins = self.pending.as_ref().is_some_and(|pending| pending.joins(id));
         self.isr.contains(&id) || (joins && !mutant::is("joining-not-awaited"))
     }

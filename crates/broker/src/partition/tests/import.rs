@@ -31,9 +31,10 @@ fn append_at(end_offset: i64) -> Command {
 async fn an_append_waits_for_the_isr() {
     let (_paths, [mut one, two, _]) = three();
     enter(&mut one, Phase::Copying, 9, &[1, 2]);
+    two.follow(&one, 9);
+    two.fetch(&one).unwrap();
     let unreplicated = run(&one, append_at(0), 0).await;
     assert!(matches!(unreplicated, Err(AppendRejection::Code(ErrorCode::RequestTimedOut))));
-    two.follow(&one, 9);
     (0..2).for_each(|_| two.fetch(&one).unwrap());
     let report = run(&one, Command::Append { end_offset: 1, batches: Vec::new() }, 600).await.unwrap();
     assert_eq!((report.verdict, report.high_watermark), (Verdict::Done, 1));
