@@ -4,14 +4,16 @@ use ottla_base::ids::Offset;
 use ottla_base::mutant;
 
 use super::CommonOutcome;
-use crate::message::FetchResponse;
+use crate::message::{FetchResponse, Leader};
 use crate::node::Node;
 use crate::role::{Download, Role};
-use crate::{Effect, EpochEnd, Millis, Notice, SnapshotId};
+use crate::{Effect, Endpoints, EpochEnd, Millis, Notice, SnapshotId};
 
 impl Node {
     pub(super) fn handle_fetch_response(&mut self, now: Millis, peer: i32, fetch: FetchResponse) -> bool {
-        match self.handle_common_response(now, peer, fetch.error, &fetch.leader) {
+        let outcome = self.handle_common_response(now, peer, fetch.error, &fetch.leader);
+        self.correct_leader_address(peer, &fetch.leader);
+        match outcome {
             CommonOutcome::Done(succeeded) => return succeeded,
             CommonOutcome::Continue if !fetch.error.is_none() => return self.unexpected(peer, fetch.error),
             CommonOutcome::Continue => {}
@@ -32,6 +34,20 @@ impl Node {
             self.fetch_succeeded(now);
         }
         succeeded
+    }
+
+    /// Takes the leader's address from a bootstrap server, which is queried only when the known address fails.
+    /// That address may be from an outdated voter set. A follower that kept it could not download a snapshot, and
+    /// would pass it on to other nodes for the rest of the epoch.
+    fn correct_leader_address(&mut self, peer: i32, leader: &Leader) {
+        if let Role::Follower(role) = &mut self.role
+            && peer != role.leader
+            && (leader.id, leader.epoch) == (Some(role.leader), self.epoch)
+            && let Some(at) = &leader.at
+            && role.endpoints.get(&self.config.listener) != Some(at)
+        {
+            role.endpoints = Endpoints::single(&self.config.listener, at.clone());
+        }
     }
 
     /// Resets the fetch timeout after a successful response from the leader.
@@ -116,5 +132,85 @@ impl Node {
             self.effects.push_back(Effect::AppendFetched { records, base_offset, last_offset });
         }
         succeeded
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{Config, Election, Fault, History, HostPort, LogView, Request, Response, Restored, VoterSet};
+
+    const OLD_PORT: u16 = 9003;
+    const NEW_PORT: u16 = 9103;
+    const BOOTSTRAP_PORT: u16 = 8000;
+
+    /// Node 1 with an empty log, restarted as a follower of node 3 in epoch 4. Its voter set has the old port.
+    fn restarted() -> Node {
+        let mut config = Config::new("c", 1, Uuid::from_u128(1));
+        let voters = [(1, 9001), (2, 9002), (3, OLD_PORT)].map(|(id, port)| (id, HostPort::new("n", port)));
+        config.static_voters = VoterSet::from_static("CONTROLLER", voters);
+        config.bootstrap = vec![HostPort::new("n", BOOTSTRAP_PORT)];
+        let election =
+            Election { epoch: 4, leader: Some(3), voted: None, voters: Vec::new(), kraft_version: 0 };
+        let restored = Restored {
+            election: Some(election),
+            log: LogView::new(0, 0, Vec::new(), None),
+            voters: History::default(),
+            kraft_versions: History::default(),
+        };
+        Node::new(config, restored, 0, 1).unwrap()
+    }
+
+    /// Returns the port, the correlation id and the body of the next request.
+    fn next_request(node: &mut Node) -> (u16, u64, Request) {
+        loop {
+            if let Effect::Send { to, correlation, request } = node.poll_effect().expect("a request") {
+                return (to.at.port, correlation, request);
+            }
+        }
+    }
+
+    fn response(error: Fault, epoch: i32, port: u16) -> Response {
+        Response::Fetch(FetchResponse {
+            error,
+            leader: Leader { id: Some(3), epoch, at: Some(HostPort::new("n", port)) },
+            high_watermark: -1,
+            log_start: 0,
+            diverging: None,
+            snapshot: error.is_none().then_some(SnapshotId { epoch: 1, end_offset: 7 }),
+            records: Bytes::new(),
+            batches: Vec::new(),
+        })
+    }
+
+    #[test]
+    fn a_bootstrap_server_corrects_the_address_of_the_current_leader() {
+        for (error, epoch, expected) in [
+            (Fault::None, 4, NEW_PORT),
+            (Fault::NotLeaderOrFollower, 4, NEW_PORT),
+            (Fault::UnknownLeaderEpoch, 3, OLD_PORT),
+        ] {
+            let mut node = restarted();
+            let (port, correlation, _) = next_request(&mut node);
+            assert_eq!(port, OLD_PORT);
+            node.handle_response(0, correlation, None);
+            let (_, correlation, _) = next_request(&mut node);
+            node.handle_response(100, correlation, Some(response(error, epoch, NEW_PORT)));
+            let (port, _, request) = next_request(&mut node);
+            assert_eq!(port, expected, "{error:?}");
+            assert_eq!(matches!(request, Request::FetchSnapshot(_)), error.is_none());
+            assert_eq!(node.leader_info("CONTROLLER").at.unwrap().port, expected);
+        }
+    }
+
+    #[test]
+    fn an_address_at_which_the_leader_responds_is_kept() {
+        let mut node = restarted();
+        let (_, correlation, _) = next_request(&mut node);
+        node.handle_response(0, correlation, Some(response(Fault::None, 4, NEW_PORT)));
+        assert_eq!(next_request(&mut node).0, OLD_PORT);
     }
 }
