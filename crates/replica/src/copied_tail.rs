@@ -7,6 +7,8 @@
 //!    has a prefix of the other's log, and neither has to truncate records that may be committed.
 //! 2. A follower that had not fetched by then must truncate to where the leader began to copy.
 //! 3. A follower that cannot be elected may have missed whole leader epochs, so it truncates to its high watermark.
+//!
+//! The rules do not cover an unclean election, after which replicas can differ below their high watermarks.
 
 use ottla_import::{EPOCH_JUMP, Phase};
 use ottla_protocol::ErrorCode;
@@ -36,6 +38,15 @@ impl Replica {
         // A replica that was away during the release sees no import state.
         self.import_phase() == Some(Phase::Copying)
             || (self.leader_epoch >= EPOCH_JUMP && log.high_watermark() < log.copied_end(self.leader_epoch))
+    }
+
+    /// Returns whether a new follower has to apply rule 3.
+    pub(crate) fn has_unverified_tail(&self) -> bool {
+        let Some(log) = &self.log else { return false };
+        // Only a log that matched its leader's gets batches after a release. Its high watermark may be lost, and proves nothing.
+        let ends_with_copied =
+            self.import_phase() == Some(Phase::Copying) || log.copied_end(self.leader_epoch) >= log.log_end();
+        log.high_watermark() < log.log_end() && ends_with_copied && self.may_have_copied_tail()
     }
 
     /// Call this before the leader appends copied batches.

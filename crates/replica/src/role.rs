@@ -91,11 +91,9 @@ impl Replica {
         let settings = follower::Settings { fetch_backoff_ms: host.fetch_backoff_ms() };
         let follower =
             Follower::new(leader, leader_epoch, settings, follower_ends(log), log.high_watermark());
-        let has_tail = follower.high_watermark() < log.log_end();
         self.role = Role::Follows(Box::new(follower));
         self.leader_epoch = leader_epoch;
-        self.copied_tail =
-            if has_tail && self.may_have_copied_tail() { CopiedTail::Unverified } else { CopiedTail::None };
+        self.copied_tail = if self.has_unverified_tail() { CopiedTail::Unverified } else { CopiedTail::None };
         self.forget_copied_producers();
         self.role_changed();
     }

@@ -250,6 +250,24 @@ fn a_follower_that_missed_a_leader_epoch_truncates_to_its_high_watermark() {
     }
 }
 
+#[test]
+fn a_released_log_with_later_batches_survives_the_loss_of_its_high_watermark() {
+    let mut cluster = Cluster::copying();
+    cluster.append(&[plain(0, 3)]).expect("appended");
+    cluster.sync_all();
+    let released = RELEASING + EPOCH_JUMP;
+    cluster.enter(None, 0, released);
+    cluster.leader().append(released, "own");
+    assert_eq!(cluster.sync_all(), (0, 3));
+    let Member { replica, .. } = &mut cluster.members[1];
+    replica.log_mut().expect("open").set_high_watermark(0);
+    assert_eq!(cluster.members[1].high_watermark(), 0);
+    cluster.enter(None, 0, released + 1);
+    let Member { replica, node, .. } = &mut cluster.members[1];
+    let request = replica.next_request(node);
+    assert!(matches!(request, FollowerRequest::Fetch(it) if it.offset == 3), "{request:?}");
+}
+
 /// Removes replica 1 from the ISR, without a new leader epoch.
 fn shrink_isr(cluster: &mut Cluster) {
     let Member { replica, node, config, .. } = cluster.leader();
