@@ -204,6 +204,12 @@ impl BrokerRegistry {
         }
     }
 
+    /// Returns a partition's leader epoch in the latest metadata image.
+    pub(super) fn leader_epoch(&self, topic_id: Uuid, index: i32) -> Option<i32> {
+        let topics = self.topics.load();
+        Some(topics.by_id(topic_id)?.partition(index)?.leader_epoch)
+    }
+
     /// See [`Host::is_electable`](ottla_replica::Host::is_electable).
     pub(crate) fn is_electable(&self, topic_id: Uuid, index: i32, leader_epoch: i32) -> Option<bool> {
         let topics = self.has_current_metadata().then(|| self.topics.load())?;

@@ -27,6 +27,9 @@ pub(crate) struct Relocation {
     is_assigned: AtomicBool,
     end: AtomicI64,
     size: AtomicU64,
+    /// The lowest offset at which the current log was truncated since the future log last matched it. Leader epochs do not
+    /// show that, if an import has copied other batches to the same offsets.
+    truncated_to: AtomicI64,
 }
 
 impl Relocation {
@@ -38,6 +41,7 @@ impl Relocation {
             is_assigned: AtomicBool::new(false),
             end: AtomicI64::new(0),
             size: AtomicU64::new(0),
+            truncated_to: AtomicI64::new(i64::MAX),
         }
     }
 
@@ -60,6 +64,21 @@ impl Relocation {
     /// Returns the future log's size in bytes and its offset lag behind `end`.
     pub(crate) fn progress(&self, end: i64) -> (u64, i64) {
         (self.size.load(Ordering::Relaxed), (end - self.end.load(Ordering::Relaxed)).max(0))
+    }
+
+    /// Call this under the partition's lock, before the current log is truncated to `offset`.
+    pub(super) fn record_truncation(&self, offset: i64) {
+        self.truncated_to.fetch_min(offset, Ordering::Relaxed);
+    }
+
+    /// Returns the offset to which `copy` has yet to be truncated. Call this under the partition's lock.
+    fn pending_truncation(&self, copy: &Log) -> Option<i64> {
+        let offset = self.truncated_to.load(Ordering::Relaxed);
+        if offset < copy.log_end() && copy.size() > 0 {
+            return Some(offset);
+        }
+        self.truncated_to.store(i64::MAX, Ordering::Relaxed);
+        None
     }
 
     fn record_progress(&self, copy: &Log) {
@@ -148,7 +167,8 @@ impl Partition {
         // Start over for a compacted topic. While the destination disk was offline, compaction may have
         // removed the tombstones and markers of records in the copy. Also, a compaction gap in the copy
         // cannot be told from data lost in a power failure.
-        if copy.topic_id().is_none() || lacks_producers || (config.compact && copy.size() > 0) {
+        let may_be_stale = copy.size() > 0 && (config.compact || self.ends_with_imported(&copy));
+        if copy.topic_id().is_none() || lacks_producers || may_be_stale {
             drop(copy);
             dir.discard_future_log(name);
             self.create_future_log(relocation, dir)?;
@@ -156,6 +176,15 @@ impl Partition {
         }
         relocation.record_progress(&copy);
         Ok(Some(copy))
+    }
+
+    /// Returns whether the last batches of `copy` may come from an import. Nothing shows whether the current log replaced
+    /// them before a restart.
+    fn ends_with_imported(&self, copy: &Log) -> bool {
+        let is_importing = self.state.lock().replica.config().import().is_some();
+        // The replica may not have its role yet.
+        let leader_epoch = self.brokers.leader_epoch(self.topic_id, self.index);
+        is_importing || leader_epoch.is_some_and(|epoch| copy.copied_end(epoch) >= copy.log_end())
     }
 
     /// Performs one copy step: truncates the future log if it has diverged, and otherwise appends up to
@@ -182,7 +211,7 @@ impl Partition {
                 copy.restart_after(&prefix, start, wall_ms())?;
                 return Ok(Copied::Bytes(0));
             }
-            if let Some(divergence) = divergence(source, copy) {
+            if let Some(divergence) = divergence(relocation, source, copy) {
                 drop(state);
                 match divergence {
                     Divergence::TruncateTo(to) => copy.truncate_to(to, wall_ms()).map(drop)?,
@@ -224,7 +253,7 @@ impl Partition {
         let mut state = self.state.lock();
         let is_caught_up = |log: &&Log| {
             log.log_end() == copy.log_end()
-                && divergence(log, &copy).is_none()
+                && divergence(relocation, log, &copy).is_none()
                 && !lacks_remote_records(log, &copy)
         };
         let Some(source) = state.replica.log().filter(is_caught_up).filter(|_| !relocation.is_cancelled())
@@ -275,11 +304,16 @@ enum Divergence {
 
 /// Checks whether the future log has diverged. Since the last step, the source may have been truncated or had
 /// its start deleted.
-fn divergence(source: &Log, copy: &Log) -> Option<Divergence> {
+fn divergence(relocation: &Relocation, source: &Log, copy: &Log) -> Option<Divergence> {
     let (start, end, own) = (source.log_start(), source.log_end(), copy.log_end());
     // The source has restarted at a lower offset, and has records that the copy would never get.
     if copy.log_start() > start {
         return Some(Divergence::TruncateFully(start));
+    }
+    match relocation.pending_truncation(copy) {
+        Some(offset) if offset <= source.local_log_start() => return Some(Divergence::TruncateFully(start)),
+        Some(offset) => return Some(Divergence::TruncateTo(offset)),
+        None => {}
     }
     let common = match compare_ends(own, copy.latest_epoch(), start, end, |epoch| source.end_of_epoch(epoch))
     {

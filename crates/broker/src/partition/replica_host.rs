@@ -87,6 +87,9 @@ impl Host for ReplicaHost<'_> {
     }
 
     fn prepare_truncation(&self, offset: i64) -> Result<(), Error> {
+        if let Some(relocation) = self.partition.relocation() {
+            relocation.record_truncation(offset);
+        }
         self.dir.prepare_truncation(&self.partition.topic, self.partition.index, offset)
     }
 }

@@ -1,9 +1,11 @@
 //! Tests of moves between log directories.
 
+use ottla_import::{ImportState, Phase};
 use ottla_log::fs::{Disk, SimDisk};
 use ottla_log::{Compactor, PartitionDir};
 
 use ottla_log::Log;
+use ottla_replication::EpochEnd;
 
 use super::*;
 
@@ -108,6 +110,54 @@ fn future_log_is_truncated_with_its_source() {
     assert!(one.partition.replace_with_future_log(&relocation, copy, &to).unwrap().is_none());
     assert_eq!(one.bytes(), two.bytes());
     one.fetch(&two).unwrap();
+}
+
+/// Appends a batch with a source's leader epoch.
+fn append_imported(partition: &Partition, offset: i64, value: &str) {
+    let mut batch = BatchBuilder::new(offset).leader_epoch(1);
+    batch.append(&NewRecord::new(1, None, Some(value.as_bytes())));
+    let mut state = partition.state.lock();
+    state.replica.log_mut().unwrap().append_as_follower(1, 9, &batch.build()).unwrap();
+}
+
+#[test]
+fn future_log_drops_imported_batches_that_were_replaced_in_the_same_epoch() {
+    let (_paths, [one, two, _]) = three();
+    let (_path, to) = elsewhere();
+    for replica in [&one, &two] {
+        append_imported(&replica.partition, 0, "both");
+        replica.partition.state.lock().replica.log_mut().unwrap().set_high_watermark(1);
+    }
+    append_imported(&one.partition, 1, "replaced");
+    let relocation = begin(&one.partition);
+    let mut copy = new_copy(&one.partition, &relocation, &to);
+    catch_up(&one.partition, &relocation, &mut copy);
+    one.follow(&two, 9);
+    let FollowerRequest::Fetch(request) = one.partition.next_fetcher_request() else { panic!("no fetch") };
+    let diverging = Some(EpochEnd { epoch: 1, end_offset: 1 });
+    one.partition.fetched(&request, Ok(Fetched { diverging, ..Fetched::default() }));
+    append_imported(&two.partition, 1, "other");
+    append_imported(&one.partition, 1, "other");
+    let mut copy =
+        one.partition.replace_with_future_log(&relocation, copy, &to).unwrap().expect("it differs");
+    catch_up(&one.partition, &relocation, &mut copy);
+    assert!(one.partition.replace_with_future_log(&relocation, copy, &to).unwrap().is_none());
+    assert_eq!(one.bytes(), two.bytes());
+}
+
+#[test]
+fn existing_future_log_starts_over_during_an_import() {
+    let (_paths, [mut one, ..]) = three();
+    let (_path, to) = elsewhere();
+    let state = ImportState::new(Phase::Copying, "restore.a", TOPIC);
+    one.config = Arc::new(TopicRules::clone(&one.config).with_import(Some(state)));
+    append_imported(&one.partition, 0, "copied");
+    one.lead(9, &[1]);
+    let relocation = begin(&one.partition);
+    let mut copy = new_copy(&one.partition, &relocation, &to);
+    catch_up(&one.partition, &relocation, &mut copy);
+    to.close_copy(&relocation.name, copy).unwrap();
+    assert_eq!(one.partition.open_future_log(&relocation, &to).unwrap().unwrap().log_end(), 0);
 }
 
 #[test]
