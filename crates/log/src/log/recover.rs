@@ -225,6 +225,7 @@ impl Log {
             report.segments_checked += 1;
             return Ok(producers);
         }
+        let is_trusted = options.clean || at < self.segment_at(options.recovery_point);
         let mut epoch = self.epoch_before(base);
         let Log { dir, path, segments, epochs, config, .. } = self;
         let segment = &mut segments[at];
@@ -260,7 +261,11 @@ impl Log {
             }
             segment.appended(files, config.index_interval_bytes, size, last_offset, entry.max_timestamp())?;
             if let Some(batch) = entry.as_batch() {
-                epochs.found(batch.partition_leader_epoch, base_offset);
+                // A batch below the log start offset precedes all epochs, and would replace them. They would stay lost,
+                // because the segments after a trusted one are not read.
+                if is_last || !is_trusted || epochs.latest().is_none_or(|it| it.start_offset <= base_offset) {
+                    epochs.found(batch.partition_leader_epoch, base_offset);
+                }
                 let incoming = Incoming { batch: *batch, base_offset, max_timestamp: batch.max_timestamp };
                 replay(&mut producers, &mut epoch, &incoming, Some((files, segment)))?;
             }

@@ -298,6 +298,25 @@ fn epochs_are_rebuilt_from_the_batches() {
 }
 
 #[test]
+fn rebuilding_the_index_of_deleted_records_keeps_the_epochs() {
+    for clean in [true, false] {
+        let (bench, mut log) = empty_log(small());
+        for epoch in [0, 2, 5] {
+            log.begin_epoch(epoch);
+            fill(&mut log, 5, 5);
+        }
+        assert!(log.follow_log_start(10));
+        let epochs = log.epochs().to_vec();
+        log.close().unwrap();
+        bench.remove("00000000000000000000.index");
+        let options = OpenOptions { recovery_point: 75, log_start: 10, ..bench.options(clean) };
+        let (log, report) = bench.open_with(&options).unwrap();
+        assert!(matches!(report.repairs[..], [Repair::RebuiltIndexes { .. }]), "{report:?}");
+        assert_eq!(log.epochs(), epochs);
+    }
+}
+
+#[test]
 fn a_full_disk_leaves_the_log_as_it_was_and_goes_on() {
     let (bench, mut log) = filled_log(small(), 2, 5);
     let next = batch(5, NOW + 10);
