@@ -152,11 +152,13 @@ impl Barriers {
                 }
                 (self.lease_end_ms, self.pending_since_ms) = (barrier.began_ms + LEASE_MS, None);
                 (self.is_stale, self.cause, tail.is_loaded) = (false, None, true);
+                tail.current_ms = tail.current_ms.max(barrier.began_ms);
             } else {
                 self.current = Some(barrier);
             }
         }
-        if std::mem::take(&mut self.wants_refresh) || !self.reads.is_empty() || !tail.is_loaded {
+        let is_wanted = std::mem::take(&mut self.wants_refresh) || !self.reads.is_empty();
+        if is_wanted || !tail.is_loaded || tail.needs_barrier(context) {
             self.pending_since_ms.get_or_insert(now_ms);
         }
         let Some(since_ms) = self.pending_since_ms else { return };

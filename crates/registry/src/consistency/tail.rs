@@ -18,10 +18,7 @@ enum Step {
         route: Route,
         sent_ms: i64,
     },
-    Applying {
-        call: CallId,
-        sent_ms: i64,
-    },
+    Applying(CallId),
     Resetting(CallId),
 }
 
@@ -45,8 +42,9 @@ pub(super) struct Tail {
     backoff: Option<(Route, i64)>,
     /// The last leader whose log was seen to continue the copy, and its high watermark then.
     verified: Option<(Route, i64)>,
-    /// No tombstone that the copy lacks was eligible for removal before this time plus `delete.retention.ms`.
-    current_ms: i64,
+    /// No tombstone that the copy lacks was eligible for removal before this time plus `delete.retention.ms`. Only a
+    /// barrier advances it for a copy with records, because the high watermark of a new or deposed leader may be too low.
+    pub(super) current_ms: i64,
 }
 
 pub(super) fn lost_records(name: &str, offset: i64) -> String {
@@ -57,13 +55,19 @@ pub(super) fn lost_records(name: &str, offset: i64) -> String {
 
 impl Tail {
     pub(super) fn awaits(&self, id: CallId) -> bool {
-        matches!(self.step, Step::Fetching { call, .. } | Step::Applying { call, .. } | Step::Resetting(call) if call == id)
+        matches!(self.step, Step::Fetching { call, .. } | Step::Applying(call) | Step::Resetting(call) if call == id)
     }
 
     /// Whether the copy has all that this leader had committed at its last response. A copy that is further behind may lack a
     /// key altogether: compaction removes a record in favour of a later one.
     pub(super) fn has_caught_up(&self, leader: Route) -> bool {
         self.verified.is_some_and(|(route, end)| route == leader && self.position.offset >= end)
+    }
+
+    /// Whether a barrier must confirm the copy, so that the next record does not make an idle node load the topic again.
+    pub(super) fn needs_barrier(&self, context: &Context) -> bool {
+        let age_ms = context.now_ms - self.current_ms;
+        self.has_records && context.topic.as_ref().is_some_and(|topic| age_ms > topic.delete_retention_ms / 2)
     }
 
     pub(super) fn forget_topic(&mut self) {
@@ -99,7 +103,7 @@ impl Tail {
             (Step::Fetching { route, sent_ms, .. }, Reply::Fetched { records, high_watermark }) => {
                 (self.verified, self.cause) = (Some((route, high_watermark)), None);
                 self.is_provisional &= context.is_imported();
-                if !self.has_records || high_watermark <= offset {
+                if !self.has_records {
                     self.current_ms = sent_ms;
                 }
                 let retention_ms = context.topic.as_ref().map_or(0, |topic| topic.delete_retention_ms);
@@ -112,15 +116,12 @@ impl Tail {
                     self.reset(context, 0);
                 } else {
                     (self.has_records, self.has_seen_records) = (true, true);
-                    self.step = Step::Applying { call: context.call(Call::Apply(records)), sent_ms };
+                    self.step = Step::Applying(context.call(Call::Apply(records)));
                 }
                 return None;
             }
-            (Step::Applying { sent_ms, .. }, Reply::Applied { position, .. }) if position.offset > offset => {
+            (Step::Applying(_), Reply::Applied { position, .. }) if position.offset > offset => {
                 self.position = position;
-                if self.verified.is_some_and(|(_, end)| position.offset >= end) {
-                    self.current_ms = sent_ms;
-                }
                 return None;
             }
             (Step::Resetting(_), Reply::Applied { position, .. }) => {
@@ -168,7 +169,7 @@ impl Tail {
                 }
                 return None;
             }
-            (Step::Applying { .. }, Reply::Refused(failure)) => {
+            (Step::Applying(_), Reply::Refused(failure)) => {
                 self.cause = Some(failure.message.clone());
                 self.backoff = context.leader().map(|route| (route, context.now_ms + UNREADABLE_BACKOFF_MS));
                 return Some(failure);

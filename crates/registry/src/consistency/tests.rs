@@ -281,6 +281,24 @@ fn a_new_leader_is_compared_with_the_copy_before_a_read() {
 }
 
 #[test]
+fn only_a_barrier_proves_that_the_copy_lacks_no_tombstone() {
+    let is_reset = |call: &Call| matches!(call, Call::Reset(_));
+    for is_confirmed in [false, true] {
+        let mut node = Node::loaded(topic());
+        // A new or deposed leader responds like this although later records are committed.
+        node.wait(40_000);
+        node.fetch(11, None);
+        node.reply(is_fetch, Reply::Fetched { records: Bytes::new(), high_watermark: 11 });
+        if is_confirmed {
+            node.pass(11);
+        }
+        node.wait(40_000);
+        node.reply(is_fetch, Reply::Fetched { records: Bytes::from_static(b"x"), high_watermark: 20 });
+        assert_eq!(node.has_call(is_reset), !is_confirmed);
+    }
+}
+
+#[test]
 fn a_log_start_offset_needs_the_operator_and_a_compacted_topic_with_records() {
     let load = |accepted, is_compact_only, end| {
         let mut node = Node::new(Some(Topic { is_compact_only, ..topic() }));
