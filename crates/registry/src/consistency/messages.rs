@@ -209,7 +209,8 @@ pub enum Reply {
     Applied {
         /// Its new position.
         position: Position,
-        /// The [`digest`](super::digest) of the first batch that was applied.
+        /// The [`digest`](super::digest) of the first batch that was applied. If compaction has left a gap before its records,
+        /// pass the digest of no records: a later write may have the same ones as this node's.
         first_batch: Option<u64>,
     },
     /// The high watermark.

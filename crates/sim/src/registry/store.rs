@@ -63,7 +63,9 @@ impl Store {
         let call = CallId::from_be_bytes(bytes.try_into().expect("SIM: the number of a call"));
         let batches = self.fetched.remove(&call).expect("SIM: the batches of a response");
         self.fetched.clear();
-        let first_batch = digest(batches[0].0.iter().map(|(_, it)| (&it.key[..], it.value.as_deref())));
+        let is_next = batches[0].0.first().is_some_and(|(offset, _)| *offset == self.position.offset);
+        let next = batches[0].0.iter().filter(|_| is_next);
+        let first_batch = digest(next.map(|(_, it)| (&it.key[..], it.value.as_deref())));
         for (records, end) in batches {
             for (offset, record) in records {
                 self.registry.apply(offset, 0, &record.key, record.value.as_deref());

@@ -102,7 +102,10 @@ impl LocalCopy {
             false => entry.records(decompressor, MAX_DECOMPRESSED_BYTES)?.collect::<Result<_, _>>()?,
         };
         records.retain(|record| record.offset >= self.position.offset);
-        first_batch.get_or_insert_with(|| digest(records.iter().filter_map(|it| Some((it.key?, it.value)))));
+        // After a gap that compaction has left, the records are of a later write, even if they equal this node's.
+        let is_next = records.first().is_some_and(|record| record.offset == self.position.offset);
+        let next = records.iter().filter(|_| is_next);
+        first_batch.get_or_insert_with(|| digest(next.filter_map(|it| Some((it.key?, it.value)))));
         for record in records {
             if let Some(key) = record.key {
                 self.registry.apply(record.offset, record.timestamp, key, record.value);
@@ -111,5 +114,22 @@ impl LocalCopy {
         self.position =
             Position { offset: entry.last_offset().saturating_add(1), leader_epoch: entry.leader_epoch() };
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_after_a_gap_is_not_taken_for_the_write_at_the_position() {
+        let key = &b"key"[..];
+        for base_offset in [0, 1] {
+            let mut builder = BatchBuilder::new(base_offset);
+            builder.append(&NewRecord::new(0, Some(key), None));
+            let reply = LocalCopy::new(Compatibility::None).apply(&builder.build());
+            let Reply::Applied { first_batch, .. } = reply else { panic!("{reply:?}") };
+            assert_eq!(first_batch == Some(digest([(key, None)])), base_offset == 0);
+        }
     }
 }
