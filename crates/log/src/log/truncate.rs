@@ -6,7 +6,6 @@ use ottla_records::mutant;
 use super::Log;
 use crate::dir::RemovalReason;
 use crate::error::Error;
-use crate::producers::Producers;
 
 impl Log {
     /// Removes the records at and after `offset`. Returns whether any were removed.
@@ -134,8 +133,9 @@ impl Log {
             self.producers.snapshot_offset = self.snapshots.last().copied().unwrap_or(0);
             return Ok(());
         }
-        self.producers = Producers::default();
+        let before = std::mem::take(&mut self.producers);
         self.producers = self.dir.clone().with_descriptors(|| self.producers_at(end, now_ms))?;
+        self.producers.keep_unreplicated(before);
         // The replayed markers would hold back the last stable offset until the high watermark moves again.
         if !mutant::is("truncation-lowers-stable-offset") {
             self.producers.on_high_watermark(self.high_watermark);

@@ -96,6 +96,13 @@ impl Producers {
         }
     }
 
+    /// Takes over the unreplicated markers below `end_offset` from the state before a truncation. A snapshot
+    /// does not record them, so a rebuilt state knows only those that were replayed after it.
+    pub(crate) fn keep_unreplicated(&mut self, before: Producers) {
+        let end = self.end_offset;
+        self.unreplicated.extend(before.unreplicated.into_iter().filter(|(_, marker)| *marker < end));
+    }
+
     pub(crate) fn on_log_start(&mut self, log_start: Offset) {
         self.on_high_watermark(log_start);
         self.end_offset = self.end_offset.max(log_start);

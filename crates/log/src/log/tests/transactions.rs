@@ -208,3 +208,19 @@ fn a_truncation_keeps_replicated_transactions_stable() {
     log.truncate_to(2, NOW).unwrap();
     assert_eq!(log.last_stable_offset(), 2);
 }
+
+#[test]
+fn a_truncation_keeps_transactions_with_unreplicated_markers_unstable() {
+    let mut log = log();
+    append(&mut log, &transactional(1, 0, 0, 1)).unwrap();
+    append(&mut log, &transactional(2, 0, 0, 1)).unwrap();
+    as_coordinator(&mut log, 0, &marker(1, 0, true, 0)).unwrap();
+    // The truncation starts from this snapshot, so it does not replay the first marker.
+    log.write_snapshot().unwrap();
+    as_coordinator(&mut log, 0, &marker(2, 0, true, 0)).unwrap();
+    log.set_high_watermark(2);
+    log.truncate_to(3, NOW).unwrap();
+    assert_eq!(log.last_stable_offset(), 0, "the first marker is not replicated");
+    log.set_high_watermark(3);
+    assert_eq!(log.last_stable_offset(), 1, "the second transaction is open again");
+}
