@@ -28,6 +28,25 @@ fn flush_makes_a_truncation_durable() {
     }
 }
 
+/// The removed batches end where the next segment starts, so recovery would accept them.
+#[test]
+fn truncated_batches_do_not_come_back_before_a_newer_segment() {
+    for seed in 0..40 {
+        let (bench, mut log) = filled_log(LogConfig::default(), 3, 2);
+        log.flush(NOW).unwrap();
+        log.truncate_to(2, NOW).unwrap();
+        append(&mut log, &batch(4, NOW + 100)).unwrap();
+        log.roll(NOW).unwrap();
+        append(&mut log, &batch(1, NOW + 200)).unwrap();
+        let whole = records(&log, 0);
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        let left = records(&bench.open(false, 0).0, 0);
+        assert!(whole.starts_with(&left), "seed {seed}: {left:?}");
+    }
+}
+
 /// After the first power loss, the files themselves are truncated.
 #[test]
 fn truncation_reaches_the_files() {
