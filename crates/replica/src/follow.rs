@@ -1,7 +1,7 @@
 //! The follower side of a partition: builds requests to the leader and applies the responses to the local log
 //! (the per-partition part of Kafka's `ReplicaFetcherThread`).
 
-use ottla_log::{AppendError, Error, Log};
+use ottla_log::{AppendError, Error, Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
 use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
@@ -109,7 +109,14 @@ impl Replica {
     ) -> usize {
         let (response, records) = match response {
             Err(error) => (FetchResult::Error(fetch_error(error)), &[][..]),
-            Ok(Fetched { diverging: Some(end), .. }) => (FetchResult::Diverging(end), &[][..]),
+            Ok(Fetched { diverging: Some(mut end), log_start, .. }) => {
+                // An epoch that the leader has deleted ends at its log start offset, which may be inside a local batch.
+                // Truncating there would leave a log that ends after its last record.
+                if let Some(log) = self.log.as_ref().filter(|_| end.end_offset <= log_start) {
+                    end.end_offset = batch_start(log, end.end_offset).unwrap_or(end.end_offset);
+                }
+                (FetchResult::Diverging(end), &[][..])
+            }
             Ok(Fetched { records, high_watermark, log_start, .. }) => match span(records) {
                 Ok(span) => (FetchResult::Records { span, high_watermark, log_start }, records),
                 Err(why) => {
@@ -323,6 +330,14 @@ pub(crate) fn prepare_truncation(
     }
     let kept = log.segments().map(|(base, _)| base).take_while(|base| *base <= offset).last();
     host.lower_checkpoints(kept.unwrap_or(0), i64::MAX)
+}
+
+/// Rounds `offset` down to the start of its batch, but not below the log start offset. Returns `None` if no local
+/// batch can be read there.
+fn batch_start(log: &Log, offset: i64) -> Option<i64> {
+    let bytes = log.read(offset, 1, true, ReadUpTo::LogEnd).ok()?.slice.to_vec().ok()?;
+    let (first, _) = span(&bytes).ok()??;
+    Some(first.max(log.log_start()).min(offset))
 }
 
 /// Returns the first and last offset of the complete batches in `records`.

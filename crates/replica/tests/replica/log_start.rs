@@ -5,8 +5,10 @@ use std::sync::Arc;
 use ottla_config::TopicConfig;
 use ottla_log::{CheckpointEntry, CheckpointKind, Log, OpenOptions, PartitionDir};
 use ottla_protocol::ErrorCode;
+use ottla_records::builder::{BatchBuilder, NewRecord};
 use ottla_replica::{
-    CheckpointFiles, Checkpoints, FollowerRequest, OffsetSpec, Replica, Requester, log_config,
+    CheckpointFiles, Checkpoints, FollowerRequest, OffsetSpec, Replica, Requester, TransactionCheck,
+    log_config,
 };
 use ottla_replication::follower::LeaderOffset;
 
@@ -118,6 +120,26 @@ fn a_follower_fetches_the_records_that_reuse_its_deleted_offsets() {
             );
         }
     }
+}
+
+#[test]
+fn a_follower_ends_at_a_whole_batch_if_the_leader_starts_inside_its_diverged_one() {
+    let [mut one, mut two, _] = led_by_one(&[1, 2]);
+    one.append_many(1, 2);
+    two.catch_up(&mut one);
+    let mut batch = BatchBuilder::new(0);
+    for _ in 0..4 {
+        batch.append(&NewRecord::new(1, None, None));
+    }
+    one.replica.append_own(&batch.build(), Some(1), 1, TransactionCheck::default(), &one.node).unwrap();
+    two.lead(2, &[2]);
+    two.append_many(2, 5);
+    two.replica.delete_records(4, &two.node).unwrap();
+    one.follow(2, 2);
+    one.fetch(&mut two).unwrap();
+    assert_eq!(one.range(), (0, 2));
+    one.catch_up(&mut two);
+    assert_eq!(one.range(), (4, 7));
 }
 
 #[test]
