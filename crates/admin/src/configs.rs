@@ -18,7 +18,7 @@ use crate::{Admin, Result, Results};
 pub struct ConfigChange {
     kind: ConfigResourceType,
     name: String,
-    configs: Vec<(String, Option<String>)>,
+    configs: Vec<AlterableConfig>,
 }
 
 impl ConfigChange {
@@ -29,8 +29,23 @@ impl ConfigChange {
         name: &str,
         configs: impl IntoIterator<Item = (impl Into<String>, Option<String>)>,
     ) -> ConfigChange {
-        let configs = configs.into_iter().map(|(key, value)| (key.into(), value)).collect();
-        ConfigChange { kind, name: name.to_owned(), configs }
+        // SET is 0, and DELETE is 1.
+        ConfigChange::of_operations(
+            kind,
+            name,
+            configs.into_iter().map(|(key, value)| (key.into(), value.is_none().into(), value)),
+        )
+    }
+
+    /// Applies an operation of IncrementalAlterConfigs to each key.
+    pub(crate) fn of_operations(
+        kind: ConfigResourceType,
+        name: &str,
+        configs: impl Iterator<Item = (String, i8, Option<String>)>,
+    ) -> ConfigChange {
+        let configs =
+            configs.map(|(name, config_operation, value)| AlterableConfig { name, config_operation, value });
+        ConfigChange { kind, name: name.to_owned(), configs: configs.collect() }
     }
 }
 
@@ -95,19 +110,13 @@ impl Admin {
     pub async fn alter_configs(&self, changes: Vec<ConfigChange>, validate_only: bool) -> Result<()> {
         let mut calls: BTreeMap<Option<i32>, Vec<AlterConfigsResource>> = BTreeMap::new();
         for ConfigChange { kind, name, configs } in changes {
-            // SET is 0, and DELETE is 1.
-            let config = |(name, value): (String, Option<String>)| AlterableConfig {
-                name,
-                config_operation: value.is_none().into(),
-                value,
-            };
             // The active controller changes a broker's settings without it, even if the broker is unreachable.
             let is_direct = self.cluster.of_controllers() && matches!(kind, ConfigResourceType::Broker);
             let node = if is_direct { self.node } else { self.owner(kind, &name) };
             calls.entry(node).or_default().push(AlterConfigsResource {
                 resource_type: kind.wire(),
                 resource_name: name,
-                configs: configs.into_iter().map(config).collect(),
+                configs,
             });
         }
         for (node, resources) in calls {

@@ -101,11 +101,12 @@ async fn change_lists(
 ) -> Result<(), String> {
     let resources = topics.iter().map(|(topic, values)| {
         let own = own.get(topic).map_or(["", ""], |(leaders, followers)| [leaders, followers]);
-        let lists = KEYS.into_iter().zip(own).map(|(key, own)| {
+        let lists = KEYS.into_iter().zip(own).filter_map(|(key, own)| {
             let list = values.get(key).and_then(Option::as_deref).unwrap_or_default();
-            (key, Owner::Command.replace(list, own.split(',')))
+            let edit = Owner::Command.edit(list, own.split(','))?;
+            Some((key.to_owned(), edit.operation, edit.value))
         });
-        ConfigChange::new(ConfigResourceType::Topic, topic, lists)
+        ConfigChange::of_operations(ConfigResourceType::Topic, topic, lists)
     });
     Admin::new(cluster).alter_configs(resources.collect(), false).await.map_err(describe)
 }

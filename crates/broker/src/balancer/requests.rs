@@ -58,12 +58,15 @@ fn request(
         leaders.extend(one.from.iter().map(|id| format!("{}:{id}", one.partition)));
         followers.extend(one.adding().map(|id| format!("{}:{id}", one.partition)));
     }
+    let cluster_wide =
+        cluster_wide.map(|(key, value)| (key, if value.is_some() { SET } else { DELETE }, value));
     let mut resources = vec![resource(&ConfigResource::cluster(), cluster_wide)];
     for (topic, entries) in topics {
         let topic = ConfigResource::topic(topic);
-        let lists = throttled_replicas::KEYS.into_iter().zip(&entries).map(|(key, own)| {
+        let lists = throttled_replicas::KEYS.into_iter().zip(&entries).filter_map(|(key, own)| {
             let own = own.iter().map(String::as_str).filter(|_| add);
-            (key, Owner::Balancer.replace(image.configs.get(&topic, key).unwrap_or_default(), own))
+            let edit = Owner::Balancer.edit(image.configs.get(&topic, key).unwrap_or_default(), own)?;
+            Some((key, edit.operation, edit.value))
         });
         resources.push(resource(&topic, lists));
     }
@@ -72,11 +75,11 @@ fn request(
 
 fn resource(
     of: &ConfigResource,
-    values: impl Iterator<Item = (&'static str, Option<String>)>,
+    values: impl Iterator<Item = (&'static str, i8, Option<String>)>,
 ) -> AlterConfigsResource {
-    let config = |(name, value): (&str, Option<String>)| AlterableConfig {
+    let config = |(name, config_operation, value): (&str, i8, Option<String>)| AlterableConfig {
         name: name.to_owned(),
-        config_operation: if value.is_some() { SET } else { DELETE },
+        config_operation,
         value,
     };
     AlterConfigsResource {
