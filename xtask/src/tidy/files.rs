@@ -68,6 +68,11 @@ const IGNORED_WITH_REASON: &str = concat!("#[", "ignore =");
 
 /// The document that must list every ignored test by file and name.
 const LIST: &str = "docs/TESTING.md";
+const UNSAFE_FILES: &[&str] = &[
+    "crates/log/src/map.rs",
+    "crates/platform/src/linux/data.rs",
+    "crates/remote-storage/src/format/oaep.rs",
+];
 const UNSAFE: &[&str] = &[
     concat!("unsafe", " {"),
     concat!("unsafe", " fn"),
@@ -111,7 +116,7 @@ fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
     // Benchmarks against other libraries are separate programs.
     let is_test_code = ["/tests/", "/comparison/"].iter().any(|dir| path.contains(dir));
     let is_source = path.contains("/src/") && !path.ends_with("/tests.rs") && !is_test_code;
-    let allows_unsafe = ["crates/log/src/map.rs", "crates/platform/src/linux/data.rs"].contains(&path);
+    let allows_unsafe = UNSAFE_FILES.contains(&path);
     let tests_from = first_test_line(text);
     for (number, line) in text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
@@ -126,10 +131,7 @@ fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
         }
         // Tests may count allocations, which needs a custom allocator.
         if !allows_unsafe && !path.contains("/tests/") && UNSAFE.iter().any(|u| code.contains(u)) {
-            find(
-                Some(number),
-                "unsafe code is allowed only in log/src/map.rs and platform/src/linux/data.rs".into(),
-            );
+            find(Some(number), format!("unsafe code is allowed only in {}", UNSAFE_FILES.join(", ")));
         }
         let Some(crate_name) = crate_name.filter(|_| is_source && number < tests_from) else { continue };
         // That file implements the log's `Disk` trait, whose signatures name a standard file.

@@ -187,7 +187,7 @@ fn read_key_ring(keys: &mut PluginKeys<'_>) -> Result<KeyRing, ConfigError> {
         let private = crypto::parse_private_key(&read_file(keys, &private_key)?).ok_or_else(|| {
             keys.error(&private_key, "must name a PEM file with an unencrypted PKCS#8 RSA key")
         })?;
-        if private.to_public_key() != public {
+        if !private.matches(&public) {
             return Err(
                 keys.error(&private_key, "does not match the public key, so uploads could not be decrypted")
             );

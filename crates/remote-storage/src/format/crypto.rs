@@ -4,13 +4,9 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use getrandom::SysRng;
-use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey};
-use rsa::traits::{PaddingScheme, PublicKeyParts};
-use rsa::{Oaep, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
-use sha3::Sha3_512;
 
+use super::oaep::{PADDING_LEN, PrivateKey, PublicKey};
 use crate::{Error, ErrorKind};
 
 const TAG_LEN: usize = 16;
@@ -37,8 +33,7 @@ impl KeyRing {
     pub(crate) fn new_data_key(&self) -> Result<Option<(DataKey, WrappedKey)>, Error> {
         let Some(id) = &self.active else { return Ok(None) };
         let (key, aad) = (random::<KEY_LEN>()?, random::<KEY_LEN>()?);
-        let public = self.pairs[id].to_public_key();
-        let wrapped = Oaep::<Sha3_512>::new().encrypt(&mut SysRng, &public, &key).map_err(failed)?;
+        let wrapped = self.pairs[id].encrypt(&key).ok_or_else(|| failed("RSA failed on its data key"))?;
         let data_key = format!("{id}:{}", BASE64_STANDARD.encode(wrapped));
         Ok(Some((DataKey::new(&key, aad.into())?, WrappedKey { data_key, aad: BASE64_STANDARD.encode(aad) })))
     }
@@ -57,10 +52,9 @@ impl KeyRing {
             )
         };
         let pair = self.pairs.get(id).ok_or_else(|| denied("which is not configured"))?;
-        // The random number generator blinds the private key operation.
-        let key = Oaep::<Sha3_512>::new().decrypt(Some(&mut SysRng), pair, &decode(key)?);
+        let key = pair.decrypt(&decode(key)?);
         DataKey::new(
-            &key.map_err(|_| denied("but the configured pair does not decrypt it"))?,
+            &key.ok_or_else(|| denied("but the configured pair does not decrypt it"))?,
             decode(&wrapped.aad)?,
         )
     }
@@ -102,12 +96,11 @@ impl DataKey {
 }
 
 pub(crate) fn parse_public_key(pem: &str) -> Option<PublicKey> {
-    // OAEP needs space for two digests and two more bytes.
-    PublicKey::from_public_key_der(&pem_body(pem)?).ok().filter(|key| key.size() >= KEY_LEN + 2 * 64 + 2)
+    PublicKey::parse(pem_body(pem)?, KEY_LEN + PADDING_LEN)
 }
 
 pub(crate) fn parse_private_key(pem: &str) -> Option<PrivateKey> {
-    PrivateKey::from_pkcs8_der(&pem_body(pem)?).ok()
+    PrivateKey::parse(pem_body(pem)?)
 }
 
 /// Like the plug-in, and unlike a strict parser, accepts any label and line length.

@@ -5,3 +5,4 @@ pub(crate) mod crypto;
 pub(crate) mod custom;
 pub(crate) mod keys;
 pub(crate) mod manifest;
+pub(crate) mod oaep;

@@ -2,12 +2,11 @@
 //!
 //! The TLS library verifies them only if the salt is as long as the hash. OpenSSL 3.0 makes it as long as the key allows.
 
-use rsa::sha2::{Digest, Sha256, Sha384, Sha512};
-use rsa::traits::SignatureScheme;
-use rsa::{BoxedUint, PublicKey};
+use aws_lc_rs::signature::{
+    RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaPssSaltLength,
+    VerificationAlgorithm,
+};
 use rustls::pki_types::{InvalidSignature, alg_id};
-use x509_parser::prelude::FromDer;
-use x509_parser::public_key::RSAPublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 use x509_parser::x509::AlgorithmIdentifier;
 
@@ -30,7 +29,7 @@ enum Hash {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pss {
     hash: Hash,
-    salt_bytes: usize,
+    salt_bytes: u16,
 }
 
 impl Pss {
@@ -57,7 +56,7 @@ impl Pss {
                 && mask.hash == *parameters.hash_algorithm_oid()
                 && parameters.trailer_field() == 1
                 && parameters.salt_length() <= MAX_SALT_BYTES;
-            is_valid.then_some(Pss { hash, salt_bytes: parameters.salt_length() as usize })
+            is_valid.then_some(Pss { hash, salt_bytes: parameters.salt_length() as u16 })
         };
         supported().map(Some).ok_or_else(|| {
             "its RSASSA-PSS signature has unsupported parameters: have it signed again with SHA-256, SHA-384 or SHA-512 \
@@ -78,29 +77,12 @@ impl Pss {
 
     /// Verifies a signature with a key in PKCS #1 encoding.
     pub(super) fn verify(self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let Ok(([], key)) = RSAPublicKey::from_der(key) else { return Err(InvalidSignature) };
-        let positive = |bytes: &[u8]| match bytes {
-            [0, rest @ ..] | rest @ [1..0x80, ..] if !rest.is_empty() => {
-                Ok(BoxedUint::from_be_slice_vartime(rest))
-            }
-            _ => Err(InvalidSignature),
+        let standard = match self.hash {
+            Hash::Sha256 => &RSA_PSS_2048_8192_SHA256,
+            Hash::Sha384 => &RSA_PSS_2048_8192_SHA384,
+            Hash::Sha512 => &RSA_PSS_2048_8192_SHA512,
         };
-        let key =
-            PublicKey::new(positive(key.modulus)?, positive(key.exponent)?).map_err(|_| InvalidSignature)?;
-        macro_rules! verify {
-            ($hash:ty) => {
-                rsa::pss::Pss::<$hash>::new_with_salt(self.salt_bytes).verify(
-                    &key,
-                    &<$hash>::digest(message),
-                    signature,
-                )
-            };
-        }
-        let verified = match self.hash {
-            Hash::Sha256 => verify!(Sha256),
-            Hash::Sha384 => verify!(Sha384),
-            Hash::Sha512 => verify!(Sha512),
-        };
-        verified.map_err(|_| InvalidSignature)
+        let algorithm = standard.copy_with_pss_salt_length(RsaPssSaltLength::Custom(self.salt_bytes));
+        algorithm.verify_sig(key, message, signature).map_err(|_| InvalidSignature)
     }
 }
