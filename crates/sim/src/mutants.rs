@@ -501,7 +501,7 @@ pub const MUTANTS: &[Mutant] = &[
     in_recovery(
         "point-ignores-consumed",
         "import: a cut leaves out what its transactions have consumed",
-        400,
+        2000,
     ),
     in_recovery(
         "point-ignores-compaction",
@@ -521,7 +521,7 @@ pub const MUTANTS: &[Mutant] = &[
     in_recovery(
         "point-counts-revoked-commit",
         "import: a PrepareCommit counts although an abort follows it",
-        200,
+        2000,
     ),
     in_recovery(
         "importer-awaits-its-state",
