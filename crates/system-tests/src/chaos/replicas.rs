@@ -23,6 +23,8 @@ const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 /// The key of a commit marker: version 0, type 1.
 const COMMIT: [u8; 4] = [0, 0, 0, 1];
+/// The key of a `LeaderChangeMessage`: version 0, type 2.
+const LEADER_CHANGE: [u8; 4] = [0, 0, 0, 2];
 /// The start of a `BrokerRegistrationChangeRecord`: frame version 1, type 17.
 const REGISTRATION_CHANGE: [u8; 2] = [1, 17];
 /// Its first tagged field if it fences the broker: tag 0, one byte, value 1.
@@ -142,17 +144,23 @@ fn nullable_bytes(rest: &mut &[u8]) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// Returns each broker that a node's metadata log shows as fenced, with the time since 1970. The node may be running,
-/// so the log is read up to its first incomplete batch.
-pub fn fencings(node: i32, data: &Path) -> Vec<(i32, Duration)> {
+/// Returns each broker that a node's metadata log shows as fenced, with the time since 1970 and the controller that
+/// fenced it. The node may be running, so the log is read up to its first incomplete batch.
+pub fn fencings(node: i32, data: &Path) -> Vec<(i32, Duration, Option<i32>)> {
     let mut log = Replica { node, start: 0, records: BTreeMap::new() };
     let _ = log.add_directory(&data.join(format!("{METADATA}-0")));
+    let leader = |record: &Record| {
+        let is_change = record.control && record.key.as_deref() == Some(&LEADER_CHANGE);
+        let id = record.value.as_ref().filter(|_| is_change)?.get(2..6)?;
+        Some((record.leader_epoch, i32::from_be_bytes(id.try_into().ok()?)))
+    };
+    let leaders: BTreeMap<i32, i32> = log.records.values().filter_map(leader).collect();
     let fencing = |record: &Record| {
         // The version, the broker's id and epoch, and the number of tagged fields follow.
         let fields = record.value.as_ref()?.strip_prefix(&REGISTRATION_CHANGE)?;
         let broker = i32::from_be_bytes(fields.get(1..5)?.try_into().ok()?);
         let time = Duration::from_millis(record.timestamp.try_into().ok()?);
-        (fields.get(14..17)? == FENCED).then_some((broker, time))
+        (fields.get(14..17)? == FENCED).then(|| (broker, time, leaders.get(&record.leader_epoch).copied()))
     };
     log.records.values().filter_map(fencing).collect()
 }

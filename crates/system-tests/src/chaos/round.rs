@@ -66,6 +66,8 @@ pub struct Timeline {
     spared: Vec<Outage>,
     /// The brokers that a fault cut off for longer than a session, with the end of that session.
     cut_off: Vec<(i32, Duration)>,
+    /// The partitions that kept a broker from a peer for longer than a session, with that peer.
+    separated: Vec<(Outage, i32)>,
     /// The start of each check that found the cluster healthy.
     healthy: Vec<Duration>,
 }
@@ -73,12 +75,15 @@ pub struct Timeline {
 impl Timeline {
     /// Adds an outage for each expired session: a pause, a partition or an overloaded machine cut the broker off. It
     /// lasts from the last heartbeat until the cluster was healthy again.
-    fn with_fencings(&self, fencings: impl IntoIterator<Item = (i32, Duration)>) -> Incidents {
+    fn with_fencings(&self, fencings: impl IntoIterator<Item = (i32, Duration, Option<i32>)>) -> Incidents {
         let mut incidents = self.incidents.clone();
-        let counts = |(node, time): &(i32, Duration)| {
-            !self.spared.iter().any(|span| span.node == *node && (span.from..=span.until).contains(time))
+        let counts = |&(node, time, controller): &(i32, Duration, Option<i32>)| {
+            let covers = |span: &Outage| span.node == node && (span.from..=span.until).contains(&time);
+            !self.spared.iter().any(covers)
+                || self.separated.iter().any(|(span, peer)| covers(span) && controller == Some(*peer))
         };
-        for (node, time) in fencings.into_iter().filter(counts).chain(self.cut_off.iter().copied()) {
+        let fenced = fencings.into_iter().filter(counts).map(|(node, time, _)| (node, time));
+        for (node, time) in fenced.chain(self.cut_off.iter().copied()) {
             let until = self.healthy.iter().copied().find(|began| *began > time).unwrap_or(Duration::MAX);
             incidents.outages.push(Outage { node, from: time.saturating_sub(SESSION_TIMEOUT), until });
         }
@@ -272,6 +277,9 @@ impl<'a> Cluster<'a> {
             timeline.incidents.outages.extend(killed.map(|node| Outage { node, from, until }));
             let cut_off = step.fault.cuts_off().filter(|_| until - from > SESSION_TIMEOUT);
             timeline.cut_off.extend(cut_off.map(|node| (node, from + SESSION_TIMEOUT)));
+            if let Some((node, peers)) = step.fault.separates().filter(|_| until - from > SESSION_TIMEOUT) {
+                timeline.separated.extend(peers.iter().map(|peer| (Outage { node, from, until }, *peer)));
+            }
             result
         };
         thread::scope(|scope| {
@@ -426,12 +434,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_frozen_broker_has_an_outage_if_it_is_cut_off_from_the_controller_that_fences_it() {
+        let at = Duration::from_secs;
+        let spared = vec![Outage { node: 1, from: at(10), until: at(20) }];
+        let separated = vec![(Outage { node: 1, from: at(12), until: at(16) }, 2)];
+        let timeline = Timeline { spared, separated, ..Timeline::default() };
+        let outages = |(time, controller)| timeline.with_fencings([(1, at(time), controller)]).outages.len();
+        assert_eq!([(15, Some(2)), (15, Some(3)), (15, None), (18, Some(2))].map(outages), [1, 0, 0, 0]);
+    }
+
+    #[test]
     fn fencing_is_an_outage_unless_the_broker_was_shut_down_or_frozen() {
         let at = Duration::from_secs;
         let spared = vec![Outage { node: 1, from: at(10), until: at(20) }];
         let timeline = Timeline { spared, healthy: vec![at(5), at(25), at(40)], ..Timeline::default() };
         assert_eq!(
-            timeline.with_fencings([(1, at(15)), (2, at(15)), (1, at(30))]).outages,
+            timeline.with_fencings([(1, at(15), Some(3)), (2, at(15), Some(3)), (1, at(30), None)]).outages,
             [
                 Outage { node: 2, from: at(13), until: at(25) },
                 Outage { node: 1, from: at(28), until: at(40) }
@@ -439,7 +457,7 @@ mod tests {
         );
         let cut_off_too = Timeline { cut_off: vec![(1, at(14))], ..timeline };
         assert_eq!(
-            cut_off_too.with_fencings([(1, at(15))]).outages,
+            cut_off_too.with_fencings([(1, at(15), Some(3))]).outages,
             [Outage { node: 1, from: at(12), until: at(25) }]
         );
     }

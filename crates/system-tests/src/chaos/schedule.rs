@@ -201,9 +201,16 @@ impl Fault {
     /// The node that this fault keeps from reaching any controller.
     pub fn cuts_off(&self) -> Option<i32> {
         match *self {
-            Fault::Partition { traffic: Traffic::Replication | Traffic::ConnectionsIn, .. } => None,
-            Fault::Partition { node, ref peers, .. } => (peers.len() + 1 == NODES.len()).then_some(node),
             Fault::Pause(node) => Some(node),
+            _ => self.separates().filter(|(_, peers)| peers.len() + 1 == NODES.len()).map(|(node, _)| node),
+        }
+    }
+
+    /// The node whose heartbeats this partition keeps from some peers, and those peers.
+    pub fn separates(&self) -> Option<(i32, &[i32])> {
+        match self {
+            Fault::Partition { traffic: Traffic::Replication | Traffic::ConnectionsIn, .. } => None,
+            Fault::Partition { node, peers, .. } => Some((*node, peers)),
             _ => None,
         }
     }
