@@ -52,11 +52,18 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Cl
         let name = client_address_feature(call.context.address);
         response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
     }
-    if request.client_software_name == PEERS_SOFTWARE {
+    if request.client_software_name == PEERS_SOFTWARE && may_be_controller(call) {
         let feature = |id| SupportedFeatureKey { name: peer_feature(id), min_version: 1, max_version: 1 };
         response.supported_features.extend(replication_peers(&services.replicas).into_iter().map(feature));
     }
     call.reply(&response)
+}
+
+/// Returns whether the client has authenticated on the inter-broker listener. ApiVersions is also served before that.
+fn may_be_controller(call: &Call<'_>) -> bool {
+    let listeners = &call.services().replicas.static_config().listeners;
+    call.context.listener_name.eq_ignore_ascii_case(&listeners.inter_broker_name)
+        && (!listeners.inter_broker_protocol.uses_sasl() || call.context.session.is_some())
 }
 
 /// Validates the request. A client that expects another broker or cluster at this address gets

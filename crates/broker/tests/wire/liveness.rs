@@ -99,12 +99,12 @@ fn unreachable_broker_stays_leader_while_its_heartbeat_connection_is_open() {
 }
 
 /// Whether the node reports a replication connection with broker 2.
-fn is_peer(server: &Server) -> bool {
+fn is_peer(mut client: Client) -> bool {
     let request = ApiVersionsRequest {
         client_software_name: "ottla-replication-peers".into(),
         client_software_version: "1".into(),
     };
-    let features = server.client().call(3, &request).supported_features;
+    let features = client.call(3, &request).supported_features;
     features.iter().any(|feature| feature.name == "ottla.replication.peer=2")
 }
 
@@ -116,12 +116,21 @@ fn unreachable_broker_stays_leader_while_it_replicates() {
     let mut follower = server.client();
     // The fetch is still delayed when its connection closes.
     follower.send(12, &FetchRequest { replica_id: 2, ..long_poll(600_000, &[part("followed", 0, 0)]) });
-    wait_until("the node has the fetch", || is_peer(&server));
+    wait_until("the node has the fetch", || is_peer(server.client()));
     drop(broker);
     assert!(!is_deposed(&server, Duration::from_secs(1)));
     drop(follower);
     assert!(is_deposed(&server, TEST_TIMEOUT));
-    assert!(!is_peer(&server));
+    assert!(!is_peer(server.client()));
+}
+
+#[test]
+fn a_stranger_is_not_told_the_replication_peers() {
+    let server = crate::authentication::server("").with_topic("followed", 1);
+    let mut follower = server.client();
+    follower.send(12, &FetchRequest { replica_id: 2, ..long_poll(600_000, &[part("followed", 0, 0)]) });
+    wait_until("the node has the fetch", || is_peer(server.client()));
+    assert!(!is_peer(Client::connect(server.at("LOGIN"))));
 }
 
 #[test]
