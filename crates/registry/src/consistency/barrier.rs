@@ -152,7 +152,7 @@ impl Barriers {
                 }
                 (self.lease_end_ms, self.pending_since_ms) = (barrier.began_ms + LEASE_MS, None);
                 (self.is_stale, self.cause, tail.is_loaded) = (false, None, true);
-                tail.current_ms = tail.current_ms.max(barrier.began_ms);
+                tail.confirmed_ms = Some(barrier.began_ms);
             } else {
                 self.current = Some(barrier);
             }

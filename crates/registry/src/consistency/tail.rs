@@ -42,9 +42,13 @@ pub(super) struct Tail {
     backoff: Option<(Route, i64)>,
     /// The last leader whose log was seen to continue the copy, and its high watermark then.
     verified: Option<(Route, i64)>,
-    /// No tombstone that the copy lacks was eligible for removal before this time plus `delete.retention.ms`. Only a
-    /// barrier advances it for a copy with records, because the high watermark of a new or deposed leader may be too low.
-    pub(super) current_ms: i64,
+    /// The start of the last barrier that has passed since the copy was emptied. No replica removes a tombstone that the copy
+    /// lacks before this time plus `delete.retention.ms`. A fetch cannot show that, because the high watermark of a new or
+    /// deposed leader may be too low.
+    pub(super) confirmed_ms: Option<i64>,
+    /// The leader that returned the copy's first records, and when they were requested. That time is such a bound for this
+    /// leader's log alone: it may have been deposed long before.
+    first_fetch: Option<(Route, i64)>,
 }
 
 pub(super) fn lost_records(name: &str, offset: i64) -> String {
@@ -66,8 +70,17 @@ impl Tail {
 
     /// Whether a barrier must confirm the copy, so that the next record does not make an idle node load the topic again.
     pub(super) fn needs_barrier(&self, context: &Context) -> bool {
-        let age_ms = context.now_ms - self.current_ms;
-        self.has_records && context.topic.as_ref().is_some_and(|topic| age_ms > topic.delete_retention_ms / 2)
+        let retention_ms = context.topic.as_ref().map(|topic| topic.delete_retention_ms);
+        let is_older = |age_ms: i64| self.confirmed_ms.is_none_or(|ms| context.now_ms - ms > age_ms);
+        self.has_records && retention_ms.is_some_and(|ms| is_older(ms / 2))
+    }
+
+    /// Whether this leader may have removed the tombstone of a value that the copy has.
+    fn may_lack_tombstones(&self, context: &Context, leader: Route) -> bool {
+        let retention_ms = context.topic.as_ref().map_or(0, |topic| topic.delete_retention_ms);
+        let first_ms = self.first_fetch.filter(|(route, _)| *route == leader).map(|(_, ms)| ms);
+        self.has_records
+            && self.confirmed_ms.max(first_ms).is_none_or(|ms| context.now_ms - ms > retention_ms)
     }
 
     pub(super) fn forget_topic(&mut self) {
@@ -104,15 +117,13 @@ impl Tail {
                 (self.verified, self.cause) = (Some((route, high_watermark)), None);
                 self.is_provisional &= context.is_imported();
                 if !self.has_records {
-                    self.current_ms = sent_ms;
+                    self.first_fetch = Some((route, sent_ms));
                 }
-                let retention_ms = context.topic.as_ref().map_or(0, |topic| topic.delete_retention_ms);
-                let may_lack_tombstones = context.now_ms - self.current_ms > retention_ms;
                 if records.is_empty() {
                     // A leader returns no records below its high watermark while its disk is busy.
                     self.backoff = (high_watermark > offset).then_some((route, context.now_ms + 1));
-                } else if self.has_records && may_lack_tombstones && !mutant::is("schemas-miss-tombstones") {
-                    info!("loading {name} again: this node was behind for longer than delete.retention.ms");
+                } else if self.may_lack_tombstones(context, route) && !mutant::is("schemas-miss-tombstones") {
+                    info!("loading {name} again: this node may have missed tombstones (delete.retention.ms)");
                     self.reset(context, 0);
                 } else {
                     (self.has_records, self.has_seen_records) = (true, true);
@@ -190,6 +201,7 @@ impl Tail {
 
     fn reset(&mut self, context: &mut Context, offset: i64) {
         (self.has_records, self.is_loaded, self.verified) = (false, false, None);
+        self.confirmed_ms = None;
         self.step = Step::Resetting(context.call(Call::Reset(Position { offset, ..Position::START })));
     }
 }

@@ -299,6 +299,29 @@ fn only_a_barrier_proves_that_the_copy_lacks_no_tombstone() {
 }
 
 #[test]
+fn an_unconfirmed_copy_continues_only_from_the_same_leader() {
+    for (is_confirmed, leader_epoch, is_reset) in [(false, 5, false), (false, 6, true), (true, 6, false)] {
+        for was_empty in [false, true] {
+            let mut node = Node::new(Some(topic()));
+            if was_empty {
+                node.reply(is_fetch, Reply::Fetched { records: Bytes::new(), high_watermark: 0 });
+                node.pass(0);
+                node.wait(100_000);
+                node.reply(is_fetch, Reply::Fetched { records: Bytes::new(), high_watermark: 0 });
+            }
+            // This leader may have been deposed long ago, and have values whose tombstones its successor has removed.
+            node.fetch(10, None);
+            if is_confirmed {
+                node.pass(10);
+            }
+            node.handle(Event::Metadata(Some(Topic { leader_epoch, ..topic() })));
+            node.reply(is_fetch, Reply::Fetched { records: Bytes::from_static(b"x"), high_watermark: 20 });
+            assert_eq!(node.has_call(|call| matches!(call, Call::Reset(_))), is_reset);
+        }
+    }
+}
+
+#[test]
 fn a_log_start_offset_needs_the_operator_and_a_compacted_topic_with_records() {
     let load = |accepted, is_compact_only, end| {
         let mut node = Node::new(Some(Topic { is_compact_only, ..topic() }));
