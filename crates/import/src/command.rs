@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use bytes::{Buf, BufMut, Bytes};
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_records::{Decompressor, Entry};
 use uuid::Uuid;
 
 use crate::{PartitionPoint, Phase, Position};
@@ -67,12 +68,20 @@ pub enum Command {
         /// The offset after the last one.
         to: Offset,
     },
+    /// Like `Inspect`, and also reads a few megabytes of the local log to report [`Report::gapless`].
+    Scan {
+        /// The offset to read from. The replica skips those that it has deleted, or has only in tiered storage.
+        from: Offset,
+    },
 }
 
 impl Command {
     /// Returns whether only the partition's leader accepts the command.
     pub fn needs_leader(&self) -> bool {
-        !matches!(self, Command::Inspect | Command::Measure { .. } | Command::Advance { .. })
+        !matches!(
+            self,
+            Command::Inspect | Command::Measure { .. } | Command::Scan { .. } | Command::Advance { .. }
+        )
     }
 }
 
@@ -115,6 +124,7 @@ impl Request {
             Command::Truncate { end_offset } => (3, [0, *end_offset], &[]),
             Command::Finish(point) => (4, [point.log_start, point.end_offset], &point.commits),
             Command::Measure { from, to } => (5, [*from, *to], &[]),
+            Command::Scan { from } => (6, [0, *from], &[]),
         };
         let mut head = vec![VERSION, kind];
         head.put_u128(self.topic_id.as_u128());
@@ -151,6 +161,7 @@ impl Request {
                 Command::Finish(point)
             }
             5 => Command::Measure { from: log_start, to: end_offset },
+            6 => Command::Scan { from: end_offset },
             _ => return Err(Malformed),
         };
         Ok(Request { topic_id, owner, command })
@@ -199,6 +210,31 @@ pub struct Report {
     pub next_producer_id: ProducerId,
     /// The size of the batches that end in the range of a `Measure`, if the local log covers it.
     pub measured_bytes: Option<u64>,
+    /// The offset at which a `Scan` began, and the [`gapless_end`] of what it has read.
+    pub gapless: Option<(Offset, Offset)>,
+}
+
+/// Returns the offset up to which `batches` have a record at every offset, beginning at `from`. It stops at a batch that is
+/// partial or malformed, or from which compaction has removed a record.
+pub fn gapless_end(mut batches: &[u8], from: Offset) -> Offset {
+    /// A compressed message of magic 0 or 1 has no record count, so it is decompressed, up to this size.
+    const MAX_LEGACY_BYTES: usize = 64 << 20;
+    let (mut end, mut decompressor) = (from, Decompressor::new());
+    while let Ok(entry) = Entry::parse(batches) {
+        let (first, count) = match &entry {
+            Entry::Batch(batch) => (batch.base_offset, i64::from(batch.count)),
+            Entry::Legacy(message) => {
+                let Ok(records) = message.messages(&mut decompressor, MAX_LEGACY_BYTES) else { break };
+                records.fold((Offset::MAX, 0), |(first, count), it| (first.min(it.offset), count + 1))
+            }
+        };
+        let next = entry.last_offset().saturating_add(1);
+        if first > end || first.saturating_add(count) != next {
+            break;
+        }
+        (end, batches) = (end.max(next), &batches[entry.bytes().len()..]);
+    }
+    end
 }
 
 impl Report {
@@ -214,7 +250,8 @@ impl fmt::Display for Report {
         let (verdict, last_epoch) = (self.verdict as u8, self.last_epoch.unwrap_or(-1));
         write!(f, "{verdict} {log_start} {end_offset} {high_watermark} {last_epoch} {leader_epoch} ")?;
         let measured_bytes = self.measured_bytes.map_or(-1, u64::cast_signed);
-        write!(f, "{} {} {measured_bytes}", self.min_truncation, self.next_producer_id)
+        let (from, to) = self.gapless.unwrap_or((-1, -1));
+        write!(f, "{} {} {measured_bytes} {from} {to}", self.min_truncation, self.next_producer_id)
     }
 }
 
@@ -236,12 +273,15 @@ impl FromStr for Report {
             min_truncation: next()?,
             next_producer_id: next()?,
             measured_bytes: u64::try_from(next()?).ok(),
+            gapless: Some((next()?, next()?)).filter(|(from, _)| *from >= 0),
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_records::{BatchBuilder, NewRecord};
+
     use super::*;
 
     #[test]
@@ -254,6 +294,7 @@ mod tests {
             Command::Truncate { end_offset: 4 },
             Command::Finish(point),
             Command::Measure { from: 2, to: 6 },
+            Command::Scan { from: 2 },
         ] {
             let request = Request::new(Uuid::from_u128(3), "mirror.dr", command);
             let bytes = Bytes::from(request.encode().concat());
@@ -263,13 +304,29 @@ mod tests {
     }
 
     #[test]
+    fn gaps_are_found_between_and_inside_batches() {
+        let batch = |base: Offset, offsets: &[Offset]| {
+            let mut batch = BatchBuilder::new(base).last_offset(base + 2);
+            offsets.iter().for_each(|offset| batch.append_at(*offset, &NewRecord::new(1, None, None)));
+            batch.build()
+        };
+        let first = batch(1, &[1, 2, 3]);
+        let whole = [first.clone(), batch(4, &[4, 5, 6])].concat();
+        assert_eq!([0, 1, 2].map(|from| gapless_end(&whole, from)), [0, 7, 7]);
+        assert_eq!(gapless_end(&whole[..whole.len() - 1], 1), 4);
+        for second in [batch(5, &[5, 6, 7]), batch(4, &[5, 6]), batch(4, &[4, 6]), batch(4, &[4, 5])] {
+            assert_eq!(gapless_end(&[first.clone(), second].concat(), 1), 4);
+        }
+    }
+
+    #[test]
     fn reports_round_trip() {
         for verdict in VERDICTS {
             let report = Report { verdict, end_offset: 9, last_epoch: Some(2), ..Report::default() };
-            for report in [report, Report { measured_bytes: Some(0), ..report }] {
+            for report in [report, Report { measured_bytes: Some(0), gapless: Some((0, 4)), ..report }] {
                 assert_eq!(format!("{report} 77").parse(), Ok(report));
             }
         }
-        assert_eq!("9 0 0 0 0 0 0 0 0".parse::<Report>(), Err(Malformed));
+        assert_eq!("9 0 0 0 0 0 0 0 0 0 0".parse::<Report>(), Err(Malformed));
     }
 }

@@ -1,9 +1,9 @@
 //! The partition commands of a restore or a mirror ([`ottla_import::command`]), and what a topic's import state forbids.
 
 use ottla_config::TopicRules;
-use ottla_import::command::{Command, Report, Request, Verdict};
+use ottla_import::command::{Command, Report, Request, Verdict, gapless_end};
 use ottla_import::{PartitionPoint, Phase};
-use ottla_log::{AppendError, Error, Log};
+use ottla_log::{AppendError, Error, Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord, empty_batch};
 use ottla_records::control::end_transaction_batch;
@@ -58,6 +58,17 @@ fn invalid(code: ErrorCode, why: impl std::fmt::Display) -> AppendRejection {
 
 fn last_epoch(log: &Log) -> Option<i32> {
     log.epoch_at(log.log_end() - 1)
+}
+
+/// Returns the result of [`Command::Scan`].
+fn scan(log: &Log, from: i64) -> Outcome<(i64, i64)> {
+    /// The partition is locked during the read.
+    const MAX_BYTES: usize = 8 << 20;
+    let from = from.max(log.log_start()).min(log.log_end());
+    let from = if log.is_remote(from) { log.local_log_start() } else { from };
+    let slice = log.read(from, MAX_BYTES, true, ReadUpTo::LogEnd).map_err(storage)?.slice;
+    let batches = slice.to_vec().map_err(|why| AppendRejection::Storage(why.to_string()))?;
+    Ok((from, gapless_end(&batches, from)))
 }
 
 /// The summary of an append's batches.
@@ -153,7 +164,7 @@ impl Replica {
         let state = self.config.import().and_then(Result::ok).filter(|state| state.owner == request.owner);
         let (phase, mut records) = (state.map(|state| state.phase), 0);
         let verdict = match (&request.command, phase) {
-            (Command::Inspect | Command::Measure { .. }, _) => Verdict::Done,
+            (Command::Inspect | Command::Measure { .. } | Command::Scan { .. }, _) => Verdict::Done,
             (Command::Append { end_offset, batches }, Some(Phase::Copying)) => {
                 let appended = self.append_copied(*end_offset, batches, host)?;
                 records = appended.unwrap_or(0);
@@ -180,6 +191,8 @@ impl Replica {
         }
         if let Command::Measure { from, to } = request.command {
             report.measured_bytes = log.bytes_between(from, to).map_err(storage)?;
+        } else if let Command::Scan { from } = request.command {
+            report.gapless = Some(scan(log, from)?);
         }
         let flush_due = needs_leader
             && matches!(verdict, Verdict::Done | Verdict::Unsettled)

@@ -22,7 +22,7 @@ use super::plan::{Reports, Topics};
 use super::recopy::{self, Cleanup, Comparison, Side};
 use super::records::{Release, State};
 use super::saved_offsets::SavedOffsets;
-use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, freeze, tail};
+use super::{Mirror, NewMirror, POLL_INTERVAL, Progress, freeze, gaps, tail};
 use crate::capture::{SCHEMAS_TOPIC, TopicFilter};
 use crate::import::Destination;
 use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, TopicIndex};
@@ -226,8 +226,13 @@ impl Failback {
         Ok((uncut, notes))
     }
 
-    /// Compares the two clusters. It changes nothing.
+    /// Compares the two clusters. It changes nothing, but reads the records that the old source would keep.
     pub async fn plan(&self) -> Result<FailbackPlan> {
+        self.compare(true).await
+    }
+
+    /// Without `finds_gaps` it is fast, but may miss a topic that must be copied again.
+    async fn compare(&self, finds_gaps: bool) -> Result<FailbackPlan> {
         let (topics, notes) = self.topics().await?;
         let leaders = self.destination.ask_leaders(to_each(&topics, &self.owner, &Command::Inspect)).await?;
         let replicas =
@@ -255,7 +260,7 @@ impl Failback {
                 .may_lack_tombstones(self.release.time_ms)
                 .then(|| "the release is older than its delete.retention.ms".to_owned());
             let mut planned = FailbackTopic { name: name.clone(), note, ..FailbackTopic::default() };
-            let (primary, mut partitions) = (&self.primary_topics[name], Vec::new());
+            let (primary, mut partitions, mut kept) = (&self.primary_topics[name], Vec::new(), Vec::new());
             // A tiered topic may not fit on any disk, and is never compacted.
             let [was_tiered, is_tiered] = [topic, primary]
                 .map(|it| it.configs.get("remote.storage.enable").is_some_and(|it| it == "true"));
@@ -282,6 +287,14 @@ impl Failback {
                 };
                 planned.note = planned.note.or(comparison.obstacle().map(|why| format!("{id} {why}")));
                 partitions.push((partition, cut, leader, primary_start, aborted));
+                kept.push((
+                    Log { cluster: self.old.cluster.clone(), at, topic_id: topic.id },
+                    primary_start..cut,
+                ));
+            }
+            if finds_gaps && planned.note.is_none() && !cleanups[name].is_compacted {
+                let found = gaps::find(&self.destination, &kept).await?;
+                planned.note = found.map(|id| format!("{id} has offsets without records before the cut"));
             }
             planned.is_copied_again = planned.note.is_some();
             for (partition, cut, leader, primary_start, mut aborted) in partitions {
@@ -412,7 +425,7 @@ impl Failback {
         {
             offsets.check_saved(recopied)?;
         }
-        check_groups(&self.plan().await?)?;
+        check_groups(&self.compare(false).await?)?;
         tail::check_dir(dir)?;
         let mut topics = self.topics().await?.0;
         freeze::run(&self.old.cluster, &mut topics, &self.owner, limit, progress).await.map_err(|why| {

@@ -8,6 +8,7 @@ mod definition;
 mod failback;
 mod failover;
 mod freeze;
+mod gaps;
 mod groups;
 mod logs;
 mod plan;

@@ -22,7 +22,7 @@ type Ranges = BTreeMap<PartitionId, Range<i64>>;
 /// How a cluster removes the records of a topic, with its defaults applied.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Cleanup {
-    is_compacted: bool,
+    pub(super) is_compacted: bool,
     /// `None` if records do not expire.
     retention_ms: Option<i64>,
     delete_retention_ms: i64,
@@ -102,7 +102,7 @@ impl Side<'_> {
 }
 
 /// Returns the partitions in which a replica of the old source has other bytes than the new primary, below the cut. A mirror
-/// copies batches unchanged, so this finds a compaction whose checkpoint is lost.
+/// copies batches unchanged, so one side was compacted. Equal or unknown sizes prove nothing: see [`super::gaps`].
 pub(super) async fn resized(
     old: Side<'_>,
     primary: Side<'_>,

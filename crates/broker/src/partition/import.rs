@@ -63,7 +63,10 @@ impl Partition {
             self.call(&mut state, |replica, host| replica.import_unflushed(request, remote.as_deref(), host));
         let flush = done.as_ref().is_ok_and(|done| done.flush_due).then(|| self.flush_soon(&mut state));
         self.dispatch_effects(state);
-        if !matches!(request.command, Command::Inspect | Command::Measure { .. } | Command::Append { .. }) {
+        if !matches!(
+            request.command,
+            Command::Inspect | Command::Measure { .. } | Command::Scan { .. } | Command::Append { .. }
+        ) {
             self.notify_tier();
         }
         let done = done?;

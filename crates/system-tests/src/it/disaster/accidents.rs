@@ -18,7 +18,7 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 25] = [
+    let tests: [(&str, &str, Test); 26] = [
         ("deletions", "--at restores the point before DeleteRecords and a recreated topic", deletions),
         ("unclean", "both sides of an unclean election can be restored", unclean_election),
         ("gap", "a backup reports the records that were deleted before it read them", gap),
@@ -76,6 +76,11 @@ pub fn run(tally: &mut Tally, _: System) {
             recopies::former_compaction,
         ),
         (
+            "equally-compacted",
+            "a mirror's failback finds a gap although both logs have the same size",
+            recopies::equal_compaction,
+        ),
+        (
             "deleted",
             "a mirror's failback restores the records that only the old source has deleted",
             recopies::deleted_records,
@@ -99,6 +104,25 @@ pub fn run(tally: &mut Tally, _: System) {
     ];
     for (dir, name, test) in tests {
         tally.check(name, || Lab::new(&format!("disaster-accidents/{dir}"))?.run(test));
+    }
+    let tiered: [(&str, &str, Test); 2] = [
+        (
+            "tiered-primary",
+            "a mirror's failback finds a gap although the primary is tiered",
+            recopies::tiered_primary,
+        ),
+        (
+            "tiered-gap",
+            "a mirror's failback finds a gap in tiered storage, and keeps a log without one",
+            recopies::remote_gap,
+        ),
+    ];
+    for (dir, name, test) in tiered {
+        tally.check(name, || {
+            let mut lab = Lab::new(&format!("disaster-accidents/{dir}"))?;
+            lab.is_tiered = true;
+            lab.run(test)
+        });
     }
 }
 

@@ -45,29 +45,97 @@ fn compacted_by_tail(lab: &Lab, policy: &str) -> Result<[Nodes; 2]> {
     workload::create_topic(&old, "table", 1, &settings)?;
     put(&old, b"key", b"first")?;
     // Without a batch after the gap, a truncation would empty the log, and the mirror would copy the value back anyway.
-    put(&old, b"kept", b"second")?;
+    put(&old, b"k2", b"second")?;
+    put(&old, b"kept", b"third")?;
     let new = fail_over(lab, &old)?;
-    alter(lab, &old, "cleanup.policy=compact")?;
-    put(&old, b"key", b"stray")?;
-    wait_for("the log cleaner", || {
-        put(&old, b"other", b"roll")?;
-        let log = log::Log::read(&old, "table", 0, log::Isolation::Committed)?;
-        ensure!(log.values().all(|value| value != "first"), "the first value is still there");
-        Ok(())
-    })?;
+    replace(lab, &old, b"key", "first")?;
     Ok([old, new])
+}
+
+/// Turns compaction on, and makes it remove this value.
+fn replace(lab: &Lab, nodes: &Nodes, key: &[u8], value: &str) -> Result<()> {
+    alter(lab, nodes, "cleanup.policy=compact")?;
+    put(nodes, key, b"stray")?;
+    wait_for("the log cleaner", || {
+        put(nodes, b"other", b"roll")?;
+        ensure!(!has_value(nodes, value)?, "the {value} value is still there");
+        Ok(())
+    })
+}
+
+fn has_value(nodes: &Nodes, value: &str) -> Result<bool> {
+    let log = log::Log::read(nodes, "table", 0, log::Isolation::Committed)?;
+    Ok(log.values().any(|it| it == value))
+}
+
+/// Turns compaction off, and removes the cleaner's checkpoint.
+fn forget_compaction(lab: &Lab, nodes: &mut Nodes) -> Result<()> {
+    alter(lab, nodes, "cleanup.policy=delete")?;
+    nodes.stop(1)?;
+    fs::remove_file(nodes.node(1).data().join("cleaner-offset-checkpoint"))?;
+    drill::heal(nodes).map(drop)
+}
+
+/// Enables tiered storage, and waits until the first segment is only there.
+fn offload(lab: &Lab, nodes: &Nodes, topic: &str) -> Result<()> {
+    let settings = "remote.storage.enable=true,local.retention.ms=1";
+    lab.succeeds(&format!("kafka-configs {} --alter --topic {topic} --add-config {settings}", at(nodes)))?;
+    let first = nodes.node(1).data().join(format!("{topic}-0/00000000000000000000.log"));
+    wait_for("the upload", || {
+        ensure!(!first.exists(), "the first segment is still local");
+        Ok(())
+    })
+}
+
+fn ensure_gap_found(done: &str) -> Result<()> {
+    ensure!(done.contains("table-0 has offsets without records"), "the failback has found no gap: {done}");
+    Ok(())
 }
 
 pub fn former_compaction(lab: &Lab) -> Result<()> {
     let [mut old, new] = compacted_by_tail(lab, "delete")?;
-    alter(lab, &old, "cleanup.policy=delete")?;
-    old.stop(1)?;
-    fs::remove_file(old.node(1).data().join("cleaner-offset-checkpoint"))?;
-    drill::heal(&mut old)?;
+    forget_compaction(lab, &mut old)?;
     let done = switch_back(lab, &old, &new)?;
-    ensure_values(&old, "table", &["first", "second"])?;
+    ensure_values(&old, "table", &["first", "second", "third"])?;
     ensure!(done.contains("differs in size"), "the topic was copied again for another reason: {done}");
     Ok(())
+}
+
+pub fn equal_compaction(lab: &Lab) -> Result<()> {
+    let [mut old, mut new] = compacted_by_tail(lab, "delete")?;
+    // The first two records have the same size.
+    replace(lab, &new, b"k2", "second")?;
+    forget_compaction(lab, &mut old)?;
+    forget_compaction(lab, &mut new)?;
+    let done = switch_back(lab, &old, &new)?;
+    ensure!(has_value(&old, "first")?, "the first value is lost");
+    ensure_gap_found(&done)
+}
+
+pub fn tiered_primary(lab: &Lab) -> Result<()> {
+    let [mut old, new] = compacted_by_tail(lab, "delete")?;
+    forget_compaction(lab, &mut old)?;
+    offload(lab, &new, "table")?;
+    let done = switch_back(lab, &old, &new)?;
+    ensure_values(&old, "table", &["first", "second", "third"])?;
+    ensure_gap_found(&done)
+}
+
+pub fn remote_gap(lab: &Lab) -> Result<()> {
+    let mut old = lab.cluster("old", Software::Ottla, 1)?;
+    write_topic(&old, "plain", &[("segment.ms", "1")], &["one", "two"])?;
+    workload::create_topic(&old, "table", 1, &[("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")])?;
+    put(&old, b"kept", b"first")?;
+    put(&old, b"key", b"second")?;
+    replace(lab, &old, b"key", "second")?;
+    forget_compaction(lab, &mut old)?;
+    offload(lab, &old, "plain")?;
+    offload(lab, &old, "table")?;
+    let new = fail_over(lab, &old)?;
+    let done = switch_back(lab, &old, &new)?;
+    ensure!(!done.contains("plain is deleted here"), "tiered storage alone has caused a new copy: {done}");
+    ensure_values(&old, "plain", &["one", "two"])?;
+    ensure_gap_found(&done)
 }
 
 pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
@@ -78,7 +146,7 @@ pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
     fs::remove_file(old.node(1).data().join("cleaner-offset-checkpoint"))?;
     drill::heal(&mut old)?;
     switch_back(lab, &old, &new)?;
-    ensure_values(&old, "table", &["first", "second"])
+    ensure_values(&old, "table", &["first", "second", "third"])
 }
 
 /// Returns an old source that has a tail in the compacted topic `table`, and the new primary.
