@@ -430,13 +430,8 @@ impl Segment {
                 let (file, reason) = (files.path_of(FileKind::Log), RemovalReason::Truncation);
                 files.dir.report_removal(&file, Some(position.into()), reason);
                 files.dir.windows().truncations.record(self.key, position);
-                let open = files.file(FileKind::Log)?;
-                files.truncate(FileKind::Log, position.into())?;
-                let cut = std::mem::replace(&mut self.size, position) - position;
-                // Otherwise a power loss could restore the removed batches and keep a later segment. If their
-                // offsets line up, recovery cannot tell them from the batches that replaced them.
-                files.dir.changed("sync", &file, open.sync())?;
-                cut
+                files.truncate_log(position.into())?;
+                std::mem::replace(&mut self.size, position) - position
             }
         };
         if self.size == 0 {

@@ -71,6 +71,9 @@ pub(crate) struct SegmentFiles<'a> {
     pub(crate) swapped: u8,
 }
 
+/// The extension of the marker file of [`SegmentFiles::truncate_log`]. Apache Kafka and earlier releases delete it.
+pub(crate) const TRUNCATION_MARKER: &str = "truncating.deleted";
+
 impl SegmentFiles<'_> {
     pub(crate) fn path_of(&self, kind: FileKind) -> PathBuf {
         let suffix = if self.swapped & kind.bit() == 0 { self.suffix } else { ".swap" };
@@ -128,6 +131,24 @@ impl SegmentFiles<'_> {
     pub(crate) fn truncate(&self, kind: FileKind, len: u64) -> Result<(), Error> {
         let cut = self.file(kind)?.truncate(len);
         cut.or_else(|error| self.dir.changed("truncate", &self.path_of(kind), Err(error)))
+    }
+
+    /// Durably truncates the log file. A power loss could otherwise restore the removed batches beside those that replace
+    /// them, and if their offsets line up, recovery cannot tell them apart.
+    ///
+    /// An empty marker file exists meanwhile, so that the next process makes up for the fsync if this one is killed.
+    pub(crate) fn truncate_log(&self, len: u64) -> Result<(), Error> {
+        let marker = self.path.join(format!("{:020}.{TRUNCATION_MARKER}", self.base));
+        let file = self.file(FileKind::Log)?;
+        match self.dir.failing_when_full().open_file(&marker, OpenMode::Replace) {
+            // The truncation frees space, so it must not wait for any.
+            Ok(_) | Err(Error::DiskFull { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        let path = self.path_of(FileKind::Log);
+        self.dir.changed("truncate", &path, file.truncate(len))?;
+        self.dir.changed("sync", &path, file.sync())?;
+        self.dir.remove_file(&marker).or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })
     }
 
     pub(crate) fn corrupt(&self, kind: FileKind, position: u64, reason: impl Into<String>) -> Error {

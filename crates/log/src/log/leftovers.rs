@@ -14,7 +14,8 @@ use super::open::{LoadReport, Repair};
 use super::seals::Seal;
 use crate::dir::{LogDir, RemovalReason};
 use crate::error::Error;
-use crate::index::{FileKind, SegmentFiles};
+use crate::fs::OpenMode;
+use crate::index::{FileKind, SegmentFiles, TRUNCATION_MARKER};
 use crate::segment::Segment;
 
 /// The log's files in a partition directory.
@@ -58,6 +59,7 @@ pub(super) fn names(dir: &LogDir, path: &Path) -> Result<Names, Error> {
 pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Result<Names, Error> {
     let mut files = list(dir, path)?;
     if files.iter().any(|name| is_leftover(name)) {
+        finish_truncations(dir, path, &files)?;
         finish_deletions(dir, path, &files, report)?;
         resolve_swaps(dir, path, &files, report)?;
         files = list(dir, path)?;
@@ -105,6 +107,18 @@ fn is_leftover(name: &str) -> bool {
         && !name.ends_with(".checkpoint.deleted")
         && !offset_of(name).is_some_and(is_marker);
     deleted || name.ends_with(".cleaned") || name.ends_with(".swap")
+}
+
+/// Syncs the segments whose [truncation](SegmentFiles::truncate_log) was interrupted, before their markers are removed.
+fn finish_truncations(dir: &LogDir, path: &Path, files: &[String]) -> Result<(), Error> {
+    for (base, _) in files.iter().filter_map(|name| offset_of(name)).filter(|it| it.1 == TRUNCATION_MARKER) {
+        let name = format!("{base:020}.log");
+        if files.contains(&name) {
+            let file = path.join(name);
+            dir.changed("sync", &file, dir.open_file(&file, OpenMode::Write)?.sync())?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes the indexes that an interrupted deletion left before the first segment. This comes first, because only their

@@ -282,7 +282,7 @@ impl Log {
             }
             let file = files.path_of(FileKind::Log);
             self.dir.report_removal(&file, Some(position.into()), RemovalReason::TornTail);
-            files.truncate(FileKind::Log, position.into())?;
+            files.truncate_log(position.into())?;
             let bytes = end - u64::from(position);
             report.repairs.push(Repair::CutOff { file, position: position.into(), bytes, reason });
         }

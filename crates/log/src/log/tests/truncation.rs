@@ -47,6 +47,35 @@ fn truncated_batches_do_not_come_back_before_a_newer_segment() {
     }
 }
 
+/// A failed call ends the truncation as a kill does: what it has done stays in the page cache.
+#[test]
+fn an_interrupted_truncation_is_synced_by_the_next_process() {
+    let mut interrupted = 0;
+    for (call, seed) in (0..20).flat_map(|call| (0..40).map(move |seed| (call, seed))) {
+        let (bench, mut log) = filled_log(LogConfig::default(), 3, 2);
+        log.flush(NOW).unwrap();
+        bench.disk.fail_at(bench.disk.calls() + call, Fault::Error(std::io::ErrorKind::Other));
+        let is_done = log.truncate_to(2, NOW).is_ok();
+        drop(log);
+        bench.disk.clear_faults();
+        let (mut log, _) = bench.open(false, 0);
+        if is_done || log.log_end() != 2 {
+            continue;
+        }
+        interrupted += 1;
+        append(&mut log, &batch(4, NOW + 100)).unwrap();
+        log.roll(NOW).unwrap();
+        append(&mut log, &batch(1, NOW + 200)).unwrap();
+        let whole = records(&log, 0);
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        let left = records(&bench.open(false, 0).0, 0);
+        assert!(whole.starts_with(&left), "call {call}, seed {seed}: {left:?}");
+    }
+    assert!(interrupted > 0);
+}
+
 /// After the first power loss, the files themselves are truncated.
 #[test]
 fn truncation_reaches_the_files() {
