@@ -113,6 +113,10 @@ impl World {
         let Some(chosen) = kinds.get(self.random.index(kinds.len())) else { return };
         let files: Vec<&PathBuf> = files.iter().filter(|path| kind(path) == *chosen).collect();
         let path = files[self.random.index(files.len())].clone();
+        // The leader epochs have the only other copy of a log start offset. No program could survive the loss of both.
+        if path.ends_with(CheckpointKind::LogStart.file_name()) && !self.nodes[node].lost_epochs.is_empty() {
+            return;
+        }
         let original = read(&disk, &path);
         let (how, content) = match self.random.index(4) {
             0 => ("emptied", Some(Vec::new())),
