@@ -225,7 +225,10 @@ impl Replica {
         host: &impl Host,
     ) -> Result<(bool, bool), ErrorCode> {
         let Role::Leads(leader) = &mut self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
-        if !counts {
+        if fetch.is_comparison() && fetch.offset >= leader.log_end() {
+            // A fetch session would omit the empty result.
+            return Err(ErrorCode::OffsetOutOfRange);
+        } else if !counts || fetch.is_comparison() {
             return Ok((leader.owes_watermark(id), !leader.isr().contains(&id)));
         }
         let (offset, start) = (fetch.offset, fetch.log_start);

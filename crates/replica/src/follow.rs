@@ -6,11 +6,11 @@ use ottla_protocol::ErrorCode;
 use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
 use ottla_replication::follower::{
-    AppendFailure, Fetch, FetchError, FetchResult, Next, OffsetQuery, OffsetsError, Step,
+    AppendFailure, Fetch, FetchError, FetchResult, LeaderOffset, Next, OffsetQuery, OffsetsError, Step,
 };
 use tracing::{error, info, warn};
 
-use crate::copied_tail::CopiedTail;
+use crate::copied_tail::{CopiedTail, TailStep};
 use crate::role::{Role, follower_ends};
 use crate::{Host, Replica};
 
@@ -64,21 +64,12 @@ impl Replica {
                         None => return wait,
                     }
                 }
-                Next::Fetch(fetch) if matches!(self.copied_tail, CopiedTail::Unverified) => {
-                    match host.is_electable(fetch.leader_epoch) {
-                        Some(true) => self.copied_tail = CopiedTail::None,
-                        Some(false) => {
-                            // Unlike a fetch, this request does not count as progress.
-                            follower.verify_start();
-                            self.copied_tail = CopiedTail::Discarding;
-                        }
-                        None => return wait,
-                    }
-                }
-                Next::Fetch(fetch) if matches!(self.copied_tail, CopiedTail::Discarding) => {
-                    match fetch.high_watermark < fetch.offset {
-                        true => self.truncate(fetch.high_watermark, host),
-                        false => self.copied_tail = CopiedTail::None,
+                Next::Fetch(fetch) if !matches!(self.copied_tail, CopiedTail::None) => {
+                    match self.verify_copied_tail(fetch, host) {
+                        TailStep::Continue => {}
+                        TailStep::AwaitMetadata => return wait,
+                        TailStep::Compare(fetch) => return FollowerRequest::Fetch(fetch),
+                        TailStep::Truncate(to) => self.truncate(to, host),
                     }
                 }
                 // A fetch from the log end would let this replica rejoin the ISR with what may be a hole.
@@ -107,6 +98,10 @@ impl Replica {
         response: Result<Fetched<'_>, ErrorCode>,
         host: &impl Host,
     ) -> usize {
+        if request.is_comparison() {
+            self.compare_copied_tail(request, response, host);
+            return 0;
+        }
         let (response, records) = match response {
             Err(error) => (FetchResult::Error(fetch_error(error)), &[][..]),
             Ok(Fetched { diverging: Some(mut end), log_start, .. }) => {
@@ -155,6 +150,9 @@ impl Replica {
             _ => OffsetsError::Other,
         });
         let step = follower.handle_list_offsets_response(request, response, host.now_ms());
+        if let (Step::Nothing, LeaderOffset::Earliest, Ok(start)) = (step, request.which, response) {
+            self.copied_tail.skip_to(start);
+        }
         self.apply_step(step, &[], host);
     }
 
@@ -270,6 +268,7 @@ impl Replica {
                 let now = follower_ends(log);
                 follower.truncated(now, host.now_ms());
                 if changed {
+                    self.forget_deleted_transactions(self.leader_epoch);
                     info!("[UnifiedLog partition={self:?}] truncated from {end} to {}", now.end);
                 }
             }
@@ -298,9 +297,8 @@ impl Replica {
             .and_then(|()| log.flush(host.wall_ms()).map(drop))
             .and_then(|()| host.lower_checkpoints(log.recovery_point(), log.first_dirty()));
         match &emptied {
-            // The first segment of a tiered log does not show where the log starts.
-            Ok(()) if self.config.remote.enabled => self.log_start.want(offset),
-            Ok(()) => self.log_start.restarted(offset),
+            // The first segment does not show where the log starts: without its leader epochs, any log may be a tiered one.
+            Ok(()) => self.log_start.want(offset),
             Err(error) => {
                 follower.truncation_failed();
                 error!(

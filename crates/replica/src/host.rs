@@ -69,6 +69,11 @@ pub trait Host: Brokers {
         Some(true)
     }
 
+    /// Returns whether a broker has the feature `ottla.import`. Apache Kafka and earlier releases do not.
+    fn can_import(&self, _: BrokerId) -> bool {
+        true
+    }
+
     /// Returns a broker's rack.
     fn rack(&self, _: BrokerId) -> Option<Arc<str>> {
         None

@@ -2,7 +2,7 @@
 
 use ottla_config::TopicRules;
 use ottla_import::command::{Command, Report, Request, Verdict, gapless_end};
-use ottla_import::{PartitionPoint, Phase};
+use ottla_import::{EPOCH_JUMP, PartitionPoint, Phase};
 use ottla_log::{AppendError, Error, Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord, empty_batch};
@@ -410,11 +410,7 @@ impl Replica {
             .truncate_fully(offset, host.wall_ms())
             .and_then(|()| host.lower_checkpoints(log.recovery_point(), log.first_dirty()))
             .and_then(|()| log.flush(host.wall_ms()));
-        // The first segment of a tiered log does not show where the log starts.
-        match done.is_ok() && !self.config.remote.enabled {
-            true => self.log_start.restarted(offset),
-            false => self.log_start.want(log.log_start()),
-        }
+        self.log_start.want(log.log_start());
         self.import.uploading_end = 0;
         self.log_replaced(host);
         done.map(drop).map_err(storage)
@@ -462,6 +458,21 @@ impl Replica {
                 self.log.as_mut().map(|log| log.forget_copied_producers(self.leader_epoch))
         {
             error!("failed to remove the copied producers of {self:?} from its snapshot: {error}");
+        }
+    }
+
+    /// Forgets the open copied transactions whose records are all deleted. The source may have deleted their markers too, and a
+    /// leader that has only fetched the later batches does not know that its release should end them.
+    ///
+    /// A leader forgets none. It ends copied ones with a marker, which also holds when the log is replayed, and its clients' look
+    /// the same once their leader epochs are deleted.
+    pub(crate) fn forget_deleted_transactions(&mut self, leader_epoch: i32) {
+        let is_released = leader_epoch >= EPOCH_JUMP && self.import_phase() != Some(Phase::Copying);
+        if is_released
+            && self.leader().is_none()
+            && let Some(log) = &mut self.log
+        {
+            log.forget_deleted_transactions(log.copied_end(leader_epoch).min(self.log_start.deleted_end()));
         }
     }
 

@@ -15,6 +15,8 @@ use crate::role::Role;
 pub(crate) struct LogStartCheckpoint {
     /// No crash brings back the records before this offset. `i64::MAX` if the host keeps no checkpoints.
     durable: i64,
+    /// The log start offset that was found at startup, which may not be in the checkpoint file.
+    recovered: i64,
     /// The offset that DeleteRecords or the leader waits for. A replica's own retention is left to the periodic checkpoint.
     wanted: i64,
     /// The offset that is being written.
@@ -23,12 +25,17 @@ pub(crate) struct LogStartCheckpoint {
 
 impl LogStartCheckpoint {
     pub(crate) const UNTRACKED: LogStartCheckpoint =
-        LogStartCheckpoint { durable: i64::MAX, wanted: 0, writing: None };
+        LogStartCheckpoint { durable: i64::MAX, recovered: 0, wanted: 0, writing: None };
 
     /// Returns the part of `log_start` that is durable.
     #[inline]
     pub(crate) fn durable(&self, log_start: i64) -> i64 {
         if mutant::is("deletion-not-durable") { log_start } else { self.durable.min(log_start) }
+    }
+
+    /// Returns the offset before which a restart finds no records.
+    pub(crate) fn deleted_end(&self) -> i64 {
+        self.durable.max(self.recovered)
     }
 
     /// Asks for `log_start`, which the log has reached, to become durable.
@@ -40,15 +47,11 @@ impl LogStartCheckpoint {
     /// Records that the checkpoint was lowered to at most `offset`.
     pub(crate) fn lowered(&mut self, offset: i64) {
         self.wanted = self.wanted.min(offset);
+        self.recovered = self.recovered.min(offset);
         self.writing = self.writing.map(|writing| writing.min(offset));
         if self.durable != i64::MAX {
             self.durable = self.durable.min(offset);
         }
-    }
-
-    /// Records that the log restarted at `offset`, after the durable deletion of all its segments.
-    pub(crate) fn restarted(&mut self, offset: i64) {
-        self.durable = self.durable.max(offset);
     }
 }
 
@@ -56,15 +59,15 @@ impl Replica {
     /// Makes DeleteRecords wait for the log start offset checkpoint, which has `checkpointed` for this partition. The host
     /// must then check [`Replica::is_log_start_checkpoint_due`] whenever it calls [`Replica::take_effects`].
     pub fn track_log_start(&mut self, checkpointed: Option<i64>) {
-        self.log_start.durable =
-            checkpointed.unwrap_or(0).clamp(0, self.log.as_ref().map_or(0, Log::log_start));
+        self.log_start.recovered = self.log.as_ref().map_or(0, Log::log_start);
+        self.log_start.durable = checkpointed.unwrap_or(0).clamp(0, self.log_start.recovered);
     }
 
     /// Returns whether [`Replica::begin_log_start_checkpoint`] has an offset to write.
     #[inline]
     #[must_use]
     pub fn is_log_start_checkpoint_due(&self) -> bool {
-        let LogStartCheckpoint { durable, wanted, writing } = self.log_start;
+        let LogStartCheckpoint { durable, wanted, writing, .. } = self.log_start;
         wanted > durable && writing.is_none() && self.log.is_some()
     }
 
@@ -83,6 +86,7 @@ impl Replica {
     pub fn end_log_start_checkpoint(&mut self, is_written: bool) {
         let Some(offset) = self.log_start.writing.take().filter(|_| is_written) else { return };
         self.log_start.durable = self.log_start.durable.max(offset);
+        self.forget_deleted_transactions(self.leader_epoch);
         self.effects.wakes = true;
         // The next fetch reports it to the leader.
         self.effects.asks_anew |= matches!(self.role, Role::Follows(_));

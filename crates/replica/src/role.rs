@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_config::TopicRules;
+use ottla_import::Phase;
 use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
@@ -38,6 +39,9 @@ impl Replica {
         self.apply_config(config, host);
         if self.leader().is_none() {
             self.flush_before_new_role(host);
+        }
+        if self.import_phase() != Some(Phase::Releasing) {
+            self.forget_deleted_transactions(assignment.leader_epoch);
         }
         // A metadata change can arrive during shutdown.
         let Some(log) = &mut self.log else { return };
@@ -94,6 +98,7 @@ impl Replica {
         self.role = Role::Follows(Box::new(follower));
         self.leader_epoch = leader_epoch;
         self.copied_tail = if self.has_unverified_tail() { CopiedTail::Unverified } else { CopiedTail::None };
+        self.forget_deleted_transactions(leader_epoch);
         self.forget_copied_producers();
         self.role_changed();
     }
@@ -102,6 +107,7 @@ impl Replica {
     pub fn resign(&mut self, leader_epoch: i32) {
         self.role = Role::Idle;
         self.leader_epoch = self.leader_epoch.max(leader_epoch);
+        self.forget_deleted_transactions(self.leader_epoch);
         self.role_changed();
     }
 

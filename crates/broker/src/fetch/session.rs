@@ -331,9 +331,10 @@ impl FetchSession {
                 self.due_next.push(slot);
                 continue;
             }
-            // After truncating, the fetcher must be sent the high watermark again.
-            let now =
-                result.as_ref().ok().filter(|at| at.read.diverging.is_none()).map(|at| last_sent(&at.read));
+            // After truncating or comparing, the fetcher must be sent the high watermark again.
+            let is_applied =
+                |at: &&PartitionRead| at.read.diverging.is_none() && !cached.requested.fetch.is_comparison();
+            let now = result.as_ref().ok().filter(is_applied).map(|at| last_sent(&at.read));
             let has_data =
                 result.as_ref().is_ok_and(|at| at.read.slice.as_ref().is_some_and(|slice| !slice.is_empty()));
             let (has_changes, more) = match &result {

@@ -32,6 +32,7 @@ use crate::partition::tier::RemoteTier;
 struct RegisteredBroker {
     broker: Broker,
     rack: Option<Arc<str>>,
+    can_import: bool,
 }
 
 /// How long a follower is assumed to serve a consumer that was redirected to it. The consumer returns to the leader after
@@ -191,7 +192,8 @@ impl BrokerRegistry {
                 fenced: known.fenced,
                 shutting_down: known.in_controlled_shutdown,
             };
-            (*id, RegisteredBroker { broker, rack: known.rack.as_deref().map(Arc::from) })
+            let can_import = known.features.contains_key(ottla_metadata::features::IMPORT);
+            (*id, RegisteredBroker { broker, rack: known.rack.as_deref().map(Arc::from), can_import })
         });
         let brokers: HashMap<_, _> = brokers.collect();
         if **self.brokers.load() != brokers {
@@ -216,6 +218,10 @@ impl BrokerRegistry {
         let partition =
             topics.by_id(topic_id)?.partition(index).filter(|it| it.leader_epoch == leader_epoch)?;
         Some(partition.isr.contains(&self.node_id) || partition.elr().contains(&self.node_id))
+    }
+
+    pub(crate) fn can_import(&self, id: BrokerId) -> bool {
+        self.brokers.load().get(&id).is_some_and(|known| known.can_import)
     }
 
     pub(crate) fn rack(&self, id: BrokerId) -> Option<Arc<str>> {

@@ -74,6 +74,10 @@ impl Host for ReplicaHost<'_> {
         self.partition.brokers.admits_first_batch(self.partition, batch)
     }
 
+    fn can_import(&self, id: BrokerId) -> bool {
+        self.partition.brokers.can_import(id)
+    }
+
     fn rack(&self, id: BrokerId) -> Option<Arc<str>> {
         self.partition.brokers.rack(id)
     }

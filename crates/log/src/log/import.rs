@@ -103,6 +103,13 @@ impl Log {
         self.forget_producers_before(self.copied_end(leader_epoch))
     }
 
+    /// Forgets the open transactions whose batches are all deleted and before `offset`. No crash may bring those back.
+    ///
+    /// A snapshot may still have the transactions, so call this again after a truncation or a restart.
+    pub fn forget_deleted_transactions(&mut self, offset: Offset) {
+        self.producers.forget_transactions_before(offset.min(self.start));
+    }
+
     pub(super) fn forget_producers_before(&mut self, offset: Offset) -> Result<(), Error> {
         let end = self.end;
         self.has_forgotten = true;

@@ -69,6 +69,8 @@ pub(crate) struct Update {
     pub(super) entries: SmallVec<[(ProducerId, ProducerEntry); 1]>,
     pub(super) started: SmallVec<[(Offset, ProducerId); 1]>,
     pub(crate) completed: SmallVec<[CompletedTxn; 1]>,
+    /// The first offsets of the transactions that end without a marker.
+    pub(super) forgotten: Vec<Offset>,
     /// The producer id, marker flag and epoch of each transactional batch, for ending verifications.
     pub(super) verified: SmallVec<[(ProducerId, bool, i16); 1]>,
 }
@@ -126,6 +128,11 @@ impl Producers {
                 }
             } else if self.check_data_batch(entry, known.is_some(), origin, incoming)? {
                 update.started.push((incoming.base_offset, batch.producer_id));
+            } else if let Some(first) = entry.open_transaction().filter(|_| !batch.is_transactional()) {
+                // The leader accepted this batch, so it had no such transaction: that is a copied one whose records and marker
+                // are deleted, and a producer of this cluster has the same ID.
+                update.forgotten.push(first);
+                entry.transaction_start = -1;
             }
             if batch.is_transactional() {
                 update.verified.push((batch.producer_id, batch.is_control(), batch.producer_epoch));

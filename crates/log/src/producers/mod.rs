@@ -49,6 +49,9 @@ impl Producers {
             self.entries.insert(id, entry);
         }
         self.ongoing.extend(update.started);
+        for first in update.forgotten {
+            self.ongoing.remove(&first);
+        }
         for completed in update.completed {
             let last_stable_offset = self.stable_without(&completed);
             self.ongoing.remove(&completed.first_offset);
@@ -154,6 +157,17 @@ impl Producers {
             !is_old || !entry.batches().is_empty()
         });
         is_changed
+    }
+
+    /// Ends the open transactions that have no batch at or after `offset`.
+    pub(crate) fn forget_transactions_before(&mut self, offset: Offset) {
+        self.ongoing.retain(|_, id| match self.entries.get_mut(id) {
+            Some(entry) if entry.batches().last().is_some_and(|last| last.last_offset < offset) => {
+                entry.transaction_start = -1;
+                false
+            }
+            _ => true,
+        });
     }
 
     pub(crate) fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {

@@ -73,8 +73,12 @@ impl Cluster {
 
     /// Lets one follower send enough requests to catch up.
     fn sync(&mut self, follower: usize) {
+        self.exchange(follower, 12);
+    }
+
+    fn exchange(&mut self, follower: usize, requests: usize) {
         let [follower, leader] = self.members.get_disjoint_mut([follower, self.leader]).expect("a follower");
-        for _ in 0..12 {
+        for _ in 0..requests {
             match follower.replica.next_request(&follower.node) {
                 FollowerRequest::Fetch(fetch) => {
                     if let Err(error) = follower.fetch(leader) {
@@ -266,6 +270,85 @@ fn a_released_log_with_later_batches_survives_the_loss_of_its_high_watermark() {
     let Member { replica, node, .. } = &mut cluster.members[1];
     let request = replica.next_request(node);
     assert!(matches!(request, FollowerRequest::Fetch(it) if it.offset == 3), "{request:?}");
+}
+
+#[test]
+fn a_copy_without_its_high_watermark_keeps_the_batches_that_the_leader_has() {
+    // The leader's log start offset, replica 1's last batch, and the end of what it keeps.
+    for (start, tail, kept) in [(0, plain(2, 3), 4), (2, plain(2, 3), 4), (0, of_producer(2, 1, true), 2)] {
+        let mut cluster = after_a_leader_change(tail);
+        shrink_isr(&mut cluster);
+        cluster.append(&[plain(2, 3), plain(4, 3)]).expect("appended");
+        cluster.sync(2);
+        cluster.run(Command::Advance { log_start: start, end_offset: 6 }).expect("a report");
+        cluster.sync(2);
+        cluster.members[0].replica.log_mut().expect("open").set_high_watermark(0);
+        cluster.members[0].node.is_electable.set(Some(false));
+        cluster.enter(Some(Phase::Copying), 2, COPYING + 2);
+        cluster.exchange(0, 2);
+        let remotes = cluster.leader().replica.leader().expect("it leads").remotes();
+        assert!(remotes.iter().all(|it| it.log_end().is_none()), "a comparison is no progress");
+        let Member { replica, node, .. } = &mut cluster.members[0];
+        let request = replica.next_request(node);
+        assert!(matches!(request, FollowerRequest::Fetch(it) if it.offset == kept), "{request:?}");
+        assert_eq!(cluster.members[0].end(), kept);
+        assert_eq!(cluster.sync_all(), (start, 6));
+    }
+}
+
+fn open_since(member: &Member) -> Option<i64> {
+    member.replica.log().expect("open").first_undecided_offset()
+}
+
+/// The source has deleted the offsets before 10, with the marker of producer 1. Producer 2 goes on after the gap.
+fn after_a_deleted_marker() -> Cluster {
+    let mut cluster = Cluster::copying();
+    cluster.members.iter_mut().for_each(|it| it.replica.track_log_start(None));
+    let batches = [(0, 1), (2, 2), (10, 2)].map(|(offset, id)| of_producer(offset, id, true));
+    cluster.append(&batches).expect("appended");
+    cluster.append(&[plain(12, 3)]).expect("appended");
+    cluster.sync_all();
+    cluster.run(Command::Advance { log_start: 10, end_offset: 12 }).expect("a report");
+    cluster.sync_all();
+    cluster
+}
+
+#[test]
+fn a_release_ends_a_transaction_whose_records_are_durably_deleted() {
+    let mut cluster = after_a_deleted_marker();
+    cluster.enter(Some(Phase::Releasing), 0, RELEASING);
+    assert_eq!(cluster.members.each_ref().map(open_since), [Some(0); 3]);
+    cluster.members.iter_mut().for_each(Member::checkpoint_log_start);
+    assert_eq!(cluster.members.each_ref().map(open_since), [Some(0), Some(2), Some(2)]);
+    cluster.finish(10, 12, &[]);
+    assert_eq!(cluster.leader().end(), 14, "a leader writes the markers that it can");
+    // The follower's truncation replays the deleted batches.
+    cluster.exchange(1, 1);
+    assert_eq!((cluster.members[1].end(), open_since(&cluster.members[1])), (12, Some(2)));
+}
+
+#[test]
+fn a_new_leader_without_its_checkpoint_forgets_a_deleted_transaction() {
+    let mut cluster = after_a_deleted_marker();
+    cluster.members[1].replica.track_log_start(None);
+    cluster.enter(None, 1, RELEASING + EPOCH_JUMP);
+    assert_eq!(open_since(cluster.leader()), Some(2));
+}
+
+#[test]
+fn a_comparison_goes_on_above_the_leaders_high_watermark() {
+    let mut cluster = Cluster::copying();
+    for offset in [0, 2, 4] {
+        cluster.append(&[plain(offset, 3)]).expect("appended");
+        cluster.sync_all();
+        // A read ends with its segment.
+        cluster.members[2].replica.log_mut().expect("open").roll(0).expect("rolled");
+    }
+    cluster.members.iter_mut().for_each(|it| _ = it.replica.log_mut().expect("open").set_high_watermark(0));
+    cluster.enter(Some(Phase::Copying), 2, COPYING + 1);
+    cluster.sync(1);
+    assert_eq!(*cluster.members[1].node.lowered.borrow(), [0; 0], "nothing is truncated");
+    assert_eq!(cluster.sync_all(), (0, 6));
 }
 
 /// Removes replica 1 from the ISR, without a new leader epoch.

@@ -54,7 +54,7 @@ impl Member {
     }
 
     /// Runs the background job that DeleteRecords waits for.
-    fn checkpoint_log_start(&mut self) {
+    pub(crate) fn checkpoint_log_start(&mut self) {
         let offset = self.replica.begin_log_start_checkpoint().expect("a checkpoint is due");
         let files = self.node.checkpoints.get_mut();
         self.replica
@@ -248,4 +248,18 @@ fn an_older_recovery_point_does_not_replace_a_newer_one() {
     assert!(files.write(kind, vec![entry(139)], before).unwrap());
     assert!(!files.write(kind, vec![entry(0)], before).unwrap());
     assert_eq!(files.offset(kind, "t", 0), Some(139));
+}
+
+#[test]
+fn a_restarted_log_reports_its_start_only_once_it_is_checkpointed() {
+    let [mut one, mut two, _] = led_by_one(&[1]);
+    two.replica.track_log_start(None);
+    one.append_many(1, 10);
+    one.replica.delete_records(6, &one.node).unwrap();
+    two.catch_up(&mut one);
+    assert_eq!(two.range(), (6, 10));
+    assert!(one.effects().proposal.is_none(), "it must not join the ISR yet");
+    two.checkpoint_log_start();
+    two.catch_up(&mut one);
+    assert!(one.effects().proposal.is_some());
 }

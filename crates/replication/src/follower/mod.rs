@@ -66,6 +66,23 @@ pub struct Fetch {
     pub high_watermark: Offset,
 }
 
+impl Fetch {
+    /// The log start offset that marks a [comparison](Fetch::comparison).
+    const COMPARISON: Offset = -2;
+
+    /// Returns a request for batches that the follower already has, in order to compare them. It does not count as progress.
+    #[must_use]
+    pub fn comparison(self, offset: Offset) -> Fetch {
+        Fetch { offset, last_epoch: None, log_start: Fetch::COMPARISON, ..self }
+    }
+
+    /// Returns whether this is a [comparison](Fetch::comparison).
+    #[inline]
+    pub fn is_comparison(&self) -> bool {
+        self.log_start == Fetch::COMPARISON
+    }
+}
+
 /// One partition of a follower's ListOffsets request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetQuery {

@@ -112,6 +112,15 @@ fn only_changed_partitions_are_read() {
 }
 
 #[test]
+fn the_high_watermark_is_sent_again_after_a_comparison() {
+    let mut bench = Fixture::new(1);
+    let mut comparison = fetch_partition(0, 5);
+    comparison.fetch = comparison.fetch.comparison(0);
+    bench.run_request(vec![comparison], |_| quiet());
+    assert_eq!(bench.run_request(vec![fetch_partition(0, 5)], |_| quiet()), (vec![0], vec![0]));
+}
+
+#[test]
 fn unsent_changes_stay_due_while_the_fetch_waits() {
     let mut bench = Fixture::new(2);
     let (read_due, _) = bench.read_due(|_| quiet());
