@@ -15,6 +15,7 @@ use crate::dir::closed::ClosedSegment;
 use crate::dir::{ClosedLogs, LogDir, PartitionDir, RemovalReason};
 use crate::epochs::Epochs;
 use crate::error::Error;
+use crate::fs::OpenMode;
 use crate::index::{FileKind, Index, SegmentFiles};
 use crate::producers::Producers;
 use crate::segment::{MAX_SIZE, Segment};
@@ -523,6 +524,11 @@ impl Log {
             false => self.recovery_point.min(self.end),
         };
         if self.recovery_point < self.segments[0].base {
+            // No flush will cover this snapshot, and the remote records cannot rebuild it.
+            if self.is_tiered && self.snapshots.contains(&local_start) {
+                let path = self.snapshot_path(local_start);
+                self.dir.changed("sync", &path, self.dir.open_file(&path, OpenMode::Write)?.sync())?;
+            }
             // Segments that were deleted before they were synced must not come back below the recovery point.
             self.dir.sync_dir(&self.path)?;
             self.recovery_point = self.segments[0].base;

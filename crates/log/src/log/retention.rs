@@ -59,12 +59,11 @@ impl Log {
         moved
     }
 
-    /// Durably saves the leader epochs, if deleted records are still in the segments. The first epoch begins at the log start
-    /// offset, so it is the fallback for a [lost](crate::OpenOptions::LOST) checkpoint. A full disk is not an error.
+    /// Durably saves the leader epochs. The first one begins at the log start offset, so it is the fallback for a
+    /// [lost](crate::OpenOptions::LOST) checkpoint. A full disk is not an error.
+    ///
+    /// The first segment is no such fallback: a power loss can bring back earlier ones, and they may be in tiered storage.
     pub fn save_log_start(&mut self) -> Result<(), Error> {
-        if self.start <= self.segments[0].base {
-            return Ok(());
-        }
         self.dir.check()?;
         self.write_epochs().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })
     }

@@ -191,3 +191,23 @@ fn segments_that_recovery_removed_do_not_come_back() {
         assert!(log.log_end() <= 40, "seed {seed}: records up to {} are back", log.log_end());
     }
 }
+
+#[test]
+fn a_saved_log_start_at_the_first_segment_survives_a_power_loss_and_a_lost_checkpoint() {
+    for seed in 0..20 {
+        let (bench, mut log) = filled_log(LogConfig::default(), 3, 2);
+        log.roll(NOW).unwrap();
+        append(&mut log, &batch(1, NOW)).unwrap();
+        log.flush(NOW).unwrap();
+        log.set_high_watermark(7);
+        log.delete_records_before(6).unwrap();
+        assert_eq!(log.apply_retention(NOW).unwrap().below_start, 1);
+        log.save_log_start().unwrap();
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        let options = OpenOptions { log_start: OpenOptions::LOST, ..bench.options(false) };
+        let (log, _) = Log::open_tiered(&bench.dir(), &partition(), &options, None).unwrap();
+        assert_eq!(log.log_start(), 6, "seed {seed}");
+    }
+}
