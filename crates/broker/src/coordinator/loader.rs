@@ -77,6 +77,10 @@ fn replay<S: CoordinatorShard>(
     let mut records = 0;
     while offset < end {
         let bytes = partition.read(offset, LOAD_BYTES)?;
+        // A compacted log that was truncated after an unclean election can end in a gap.
+        if bytes.is_empty() {
+            break;
+        }
         let mut inner = context.inner.lock();
         if inner.resigned {
             return Ok(records);

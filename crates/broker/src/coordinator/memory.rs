@@ -23,7 +23,7 @@ pub(crate) struct Memory {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) bytes: Vec<u8>,
-    end: i64,
+    pub(crate) end: i64,
     high_watermark: i64,
     pub(crate) epoch: i32,
     /// Commits every append immediately, as with a single replica.

@@ -116,7 +116,8 @@ impl World {
             let read = partition.replica.read_for_load(at, LOAD_BYTES);
             let bytes = read.and_then(Result::ok).and_then(|slice| slice.to_vec().ok());
             let bytes = bytes.expect("invariant 17 broken: a log cannot be read");
-            slot.loading = Some((slot.coordinator.read(&bytes, at), end));
+            let next = if bytes.is_empty() { end } else { slot.coordinator.read(&bytes, at) };
+            slot.loading = Some((next, end));
             return self.read_on(node, key, number);
         }
         slot.loading = None;

@@ -237,6 +237,16 @@ async fn new_leader_serves_once_the_loaded_records_are_committed() {
 }
 
 #[tokio::test(flavor = "current_thread")]
+async fn a_log_that_ends_in_a_gap_is_loaded() {
+    let before = Fixture::new(true);
+    drop(before.commit(5));
+    let log = before.log.copy(2);
+    log.state.lock().end += 3;
+    log.commit_up_to(log.end());
+    assert_eq!(Fixture::on(log, 2).committed(), 5);
+}
+
+#[tokio::test(flavor = "current_thread")]
 async fn a_watermark_that_moves_while_the_log_is_read_brings_no_older_offset_back() {
     let before = Fixture::new(true);
     drop(before.commit(1));
