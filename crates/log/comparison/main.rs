@@ -30,6 +30,7 @@ fn main() -> Done {
     // Measure fsyncs first: after the append runs, the disk is busy writing and discarding gigabytes from the
     // stores that sync on close.
     for measure in [syncs, appends] {
+        #[expect(clippy::needless_range_loop, reason = "it indexes the results of every store")]
         for round in 0..=ROUNDS {
             // Each store inherits the memory and disk state of the previous one, so every other round runs in
             // reverse order.
