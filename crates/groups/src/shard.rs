@@ -13,6 +13,7 @@ mod expiry;
 mod fetch;
 mod group;
 mod join;
+mod late;
 mod leave;
 mod modern;
 mod rebalance;
@@ -238,6 +239,9 @@ impl Shard {
     pub fn tick(&mut self, now_ms: i64) {
         self.context.now_ms = now_ms;
         while let Some(timer) = self.context.timers.pop(now_ms) {
+            if let Timer::Session { group, member } = &timer {
+                self.context.connections.remove(&(group.clone(), member.clone()));
+            }
             match timer {
                 Timer::Session { group, member } if !self.is_classic(&group) => {
                     return self.expire_member(&group, &member, "its session timed out");
@@ -351,6 +355,7 @@ impl Shard {
             self.reject_fetch(&fetch, error);
         }
         self.context.timers.clear();
+        self.context.connections.clear();
         self.matching.clear();
         self.offsets = Offsets::default();
     }

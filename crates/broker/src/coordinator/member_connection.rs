@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -11,9 +12,17 @@ use super::GroupCoordinator;
 const MAX_MEMBERS: usize = 16;
 
 /// The group members seen on one connection.
-#[derive(Default)]
 pub(crate) struct MemberConnection {
+    /// Higher than that of every connection that was opened earlier.
+    pub(crate) number: u64,
     seen: Mutex<Option<SeenMembers>>,
+}
+
+impl Default for MemberConnection {
+    fn default() -> MemberConnection {
+        static OPENED: AtomicU64 = AtomicU64::new(0);
+        MemberConnection { number: OPENED.fetch_add(1, Ordering::Relaxed), seen: Mutex::default() }
+    }
 }
 
 struct SeenMembers {

@@ -49,7 +49,8 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let pending = services.groups.schedule_operation(
         services.group_partition(&request.group_id),
         |shard, now, token| {
-            shard.at(now).consumer_group_heartbeat(now.running_ms, client, token, &request, visible);
+            let shard = shard.at(now).on_connection(call.context.members.number);
+            shard.consumer_group_heartbeat(now.running_ms, client, token, &request, visible);
         },
     );
     call.note_member_alive(&request.group_id, &request.member_id);

@@ -66,7 +66,8 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let pending = services.groups.schedule_operation(
         services.group_partition(&request.group_id),
         |shard, now, token| {
-            shard.at(now).streams_group_heartbeat(now.running_ms, sender, token, &request);
+            let shard = shard.at(now).on_connection(call.context.members.number);
+            shard.streams_group_heartbeat(now.running_ms, sender, token, &request);
         },
     );
     call.note_member_alive(&request.group_id, &request.member_id);

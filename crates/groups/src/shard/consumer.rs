@@ -30,7 +30,8 @@ impl Shard {
         if let Some(error) = self.inactive_error() {
             return self.context.reply(token, responses::consumer_heartbeat_error(error, None));
         }
-        match self.consumer_heartbeat(client, request, visible) {
+        let heartbeat = |shard: &mut Shard| shard.consumer_heartbeat(client, request, visible);
+        match self.unless_late(&request.group_id, (&request.member_id, request.member_epoch), heartbeat) {
             Ok((append, response)) => {
                 let response = GroupResponse::ConsumerGroupHeartbeat(response);
                 self.context.reply_in_order(append, token, response);

@@ -9,6 +9,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group_response::JoinGroupResponse;
 
 use super::group::Group;
+use super::late::Connections;
 use super::modern::Rollback;
 use crate::api::{Append, AppendId, BackgroundTask, GroupResponse, InTransaction, Notice, Record, Token};
 use crate::classic::Classic;
@@ -134,6 +135,10 @@ pub(crate) struct ShardContext {
     /// Groups with a disconnected member, each with that member's deadline. The other members heartbeat
     /// sooner until then.
     pub(super) disconnected: BTreeMap<Arc<str>, i64>,
+    /// The connection of the heartbeat that is about to be handled.
+    pub(super) connection: Option<u64>,
+    /// By group and member ID.
+    pub(super) connections: BTreeMap<(Arc<str>, Arc<str>), Connections>,
     pub(super) effects: VecDeque<ShardEffect>,
     pub(super) writes: BTreeMap<AppendId, Write>,
     pub(super) issued: AppendId,
@@ -147,6 +152,8 @@ impl ShardContext {
             wall_ahead_ms: 0,
             timers: Timers::default(),
             disconnected: BTreeMap::new(),
+            connection: None,
+            connections: BTreeMap::new(),
             effects: VecDeque::new(),
             writes: BTreeMap::new(),
             issued: 0,
@@ -253,7 +260,7 @@ impl ShardContext {
     }
 
     pub(super) fn end_session(&mut self, group: &Classic, member: &Arc<str>) {
-        self.timers.cancel(&Timer::Session { group: group.id.clone(), member: member.clone() });
+        self.end_session_timer(&group.id, member);
     }
 
     /// Fails the pending JoinGroup and SyncGroup of a removed member.

@@ -297,9 +297,14 @@ impl ShardContext {
         self.timers.set(Timer::Session { group: group.clone(), member: member.clone() }, deadline);
     }
 
+    pub(super) fn end_session_timer(&mut self, group: &Arc<str>, member: &Arc<str>) {
+        self.timers.cancel(&Timer::Session { group: group.clone(), member: member.clone() });
+        self.connections.remove(&(group.clone(), member.clone()));
+    }
+
     pub(super) fn end_member_timers(&mut self, group: &Arc<str>, member: &Arc<str>) {
         let (group, member) = (group.clone(), member.clone());
-        self.timers.cancel(&Timer::Session { group: group.clone(), member: member.clone() });
+        self.end_session_timer(&group, &member);
         self.timers.cancel(&Timer::Rebalance { group: group.clone(), member: member.clone() });
         self.timers.cancel(&Timer::MemberJoin { group: group.clone(), member: member.clone() });
         self.timers.cancel(&Timer::MemberSync { group, member });

@@ -31,7 +31,8 @@ impl Shard {
         if let Some(error) = self.inactive_error() {
             return self.context.reply(token, responses::streams_heartbeat_error(error, None));
         }
-        match self.streams_heartbeat(client, request) {
+        let heartbeat = |shard: &mut Shard| shard.streams_heartbeat(client, request);
+        match self.unless_late(&request.group_id, (&request.member_id, request.member_epoch), heartbeat) {
             Ok((append, response, missing)) => {
                 let response = GroupResponse::StreamsGroupHeartbeat(response, missing);
                 self.context.reply_in_order(append, token, response);

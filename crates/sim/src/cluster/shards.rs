@@ -156,6 +156,10 @@ impl World {
             Party::Sharer(sharer) => format!("s{sharer}"),
             _ => String::new(),
         };
+        if let (Party::Consumer(_), Coordinator::Groups(driver)) = (route.party, &mut slot.coordinator) {
+            // A member has one request in flight, so one that is overtaken was on an older connection.
+            driver.shard_mut().on_connection(route.id);
+        }
         slot.waiting.insert(token, (route, asked.clone()));
         let mut stocked = false;
         if let Coordinator::Transactions(driver) = &mut slot.coordinator

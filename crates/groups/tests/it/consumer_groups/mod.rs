@@ -67,6 +67,34 @@ fn assignment_is_repeated_until_it_is_acknowledged() {
 }
 
 #[test]
+fn heartbeat_from_an_abandoned_connection_acknowledges_no_revocation() {
+    for late in [join("m1", &["t"]), owning("m1", 2, "t", &[0])] {
+        let mut stage = revoking();
+        let mut beat = |connection, request| {
+            stage.shard.on_connection(connection);
+            stage.beat(request)
+        };
+        assert_eq!(beat(8, heartbeat("m1", 2)), "2 None");
+        assert_eq!(beat(7, late), "COORDINATOR_LOAD_IN_PROGRESS");
+        assert_eq!(beat(1, heartbeat("m2", 3)), "3 None");
+        // A retry shows that the connection is in use.
+        assert_eq!(beat(7, owning("m1", 2, "t", &[0, 1])), "3 None");
+        assert_eq!(beat(1, heartbeat("m2", 3)), "3 Some({\"t\": [2, 3]})");
+    }
+}
+
+#[test]
+fn member_behind_a_connection_pool_stays_and_can_leave() {
+    let mut stage = revoking();
+    let mut is_rejected = |connection, epoch| {
+        stage.shard.on_connection(connection);
+        stage.beat(heartbeat("m2", epoch)) == "COORDINATOR_LOAD_IN_PROGRESS"
+    };
+    assert_eq!((0..90).filter(|turn| is_rejected(turn % 30, 3)).count(), 4);
+    assert_eq!([is_rejected(30, 3), is_rejected(0, 3), is_rejected(1, -1)], [false, true, false]);
+}
+
+#[test]
 fn new_coordinator_repeats_a_pending_revocation() {
     let mut stage = revoking();
     stage.fail_over();
