@@ -8,6 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use ottla_harness::process;
 
+use super::stages::{STAGES, Tier};
+
 /// One file for each stage that has passed. It contains the commit.
 pub struct Results {
     directory: PathBuf,
@@ -20,9 +22,15 @@ impl Results {
         Results { directory: process::target().join("passed-stages"), commit: clean_commit() }
     }
 
-    /// Returns true if the stage has passed at this commit, and has not failed since.
+    /// Returns true if the stage has passed at this commit, and has not failed since. For a long stage, a commit that differs
+    /// only in the documentation counts too.
     pub fn has_passed(&self, stage: &str) -> bool {
-        self.commit.is_some() && self.last_passed(stage) == self.commit
+        let (Some(commit), Some(passed)) = (&self.commit, self.last_passed(stage)) else { return false };
+        let is_long = STAGES.iter().any(|it| it.name == stage && it.tier == Tier::Long);
+        passed == *commit
+            || (is_long
+                && git(&["diff", "--name-only", "--no-renames", &passed, commit, "--"])
+                    .is_some_and(|changed| changed.lines().all(is_documentation)))
     }
 
     /// Records the result of a stage. Nothing is recorded if the checkout changed while the stage ran.
@@ -64,11 +72,19 @@ impl Results {
     }
 }
 
+/// The guides and the README of a crate do not count, because long stages run their commands and programs.
+fn is_documentation(path: &str) -> bool {
+    path.ends_with(".md")
+        && !path.starts_with("docs/guides/")
+        && (path.starts_with("docs/") || !path.contains('/'))
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let mut git = Command::new("git");
+    process::checked(git.args(arguments).current_dir(process::root()), Duration::from_secs(120)).ok()
+}
+
 fn clean_commit() -> Option<String> {
-    let git = |arguments: &[&str]| {
-        let mut git = Command::new("git");
-        process::checked(git.args(arguments).current_dir(process::root()), Duration::from_secs(120)).ok()
-    };
     let is_clean = git(&["--no-optional-locks", "status", "--porcelain"])?.is_empty();
     git(&["rev-parse", "HEAD"]).filter(|_| is_clean).map(|commit| commit.trim().to_owned())
 }
@@ -76,6 +92,18 @@ fn clean_commit() -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_pages_count_as_documentation() {
+        let paths = [
+            "README.md",
+            "docs/results/tables.md",
+            "docs/openapi.json",
+            "crates/log/README.md",
+            "docs/guides/kubernetes.md",
+        ];
+        assert_eq!(paths.map(is_documentation), [true, true, false, false, false]);
+    }
 
     #[test]
     fn a_pass_counts_only_at_its_commit_and_until_a_failure() {
