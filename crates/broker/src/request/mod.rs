@@ -266,11 +266,15 @@ impl<'a> Call<'a> {
     }
 
     /// Rejects the request if `count` entries of `each` bytes exceed four times its size plus 32 MiB. This
-    /// prevents a small request from forcing a large allocation. Requests for resources that exist stay below
-    /// the limit.
+    /// prevents a small request from forcing a large allocation. One entry for each of the cluster's topics and partitions is
+    /// exempt, because a follower may have to fetch them all.
     pub(crate) fn check_response_size(&self, count: usize, each: usize) -> Result<(), CloseReason> {
         let received = self.body.len();
-        if count.saturating_mul(each) <= received.saturating_mul(4).saturating_add(RESPONSE_ALLOWANCE_BYTES) {
+        let existing = || {
+            let image = self.services().metadata.image();
+            image.topics.len() + image.topics.partition_count()
+        };
+        if is_response_allowed(received, count, each, existing) {
             return Ok(());
         }
         Err(CloseReason::ResponseTooLarge { api: self.head.api, received, count })
@@ -372,5 +376,25 @@ impl Outcome {
             Outcome::Delayed(pending) | Outcome::Exclusive(pending) => pending.await,
             Outcome::NoResponse => if_no_response,
         }
+    }
+}
+
+/// The rule of [`Call::check_response_size`]. It calls `existing` only for a request that is otherwise too large.
+fn is_response_allowed(received: usize, count: usize, each: usize, existing: impl FnOnce() -> usize) -> bool {
+    let limit = received.saturating_mul(4).saturating_add(RESPONSE_ALLOWANCE_BYTES);
+    let fits = |count: usize| count.saturating_mul(each) <= limit;
+    fits(count) || fits(count.saturating_sub(existing()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_response_allowed;
+
+    #[test]
+    fn a_request_may_name_every_partition_of_a_large_cluster() {
+        let is_allowed =
+            |count: usize, existing: usize| is_response_allowed(60 * count, count, 1024, || existing);
+        assert!(is_allowed(10_000, 0) && is_allowed(100_000, 100_000) && is_allowed(1_000_000, 1_000_000));
+        assert!(!is_allowed(100_000, 100) && !is_allowed(1_000_000, 100_000));
     }
 }
