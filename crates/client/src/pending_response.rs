@@ -40,7 +40,7 @@ impl PendingResponse {
     ) -> Result<R::Response, CallError> {
         let response = tokio::time::timeout(within, self.response()).await;
         let body = body_of(api_of::<R>(), version, response.map_err(|_| CallError::Timeout(within))??)?;
-        Ok(R::Response::decode_sharing(&body, version)?)
+        Ok(R::Response::decode_response(&body, version)?)
     }
 }
 

@@ -67,7 +67,7 @@ pub(crate) enum Parsed {
 pub(crate) fn read_value<M: Message>(record_type: i16, value: &[u8]) -> Result<M, ReplayError> {
     let wrong = |source| ReplayError::Malformed { record_type, source };
     let version = Reader::new(value, 0, false).i16().map_err(wrong)?;
-    let mut r = Reader::new(value, version, M::is_flexible(version));
+    let mut r = Reader::stored(value, version, M::is_flexible(version));
     r.i16().map_err(wrong)?;
     M::check_version(version).map_err(|kind| wrong(r.error(kind)))?;
     M::read(&mut r).map_err(wrong)

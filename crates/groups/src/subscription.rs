@@ -22,7 +22,7 @@ const NEWEST: i16 = 3;
 pub(crate) fn topics(subscription: &[u8]) -> Result<Vec<String>, DecodeError> {
     let mut r = Reader::new(subscription, 0, false);
     r.i16()?;
-    Ok(ConsumerProtocolSubscription::read(&mut r)?.topics)
+    Ok(ConsumerProtocolSubscription::decode_front(r.rest(), 0)?.topics)
 }
 
 /// Reads a version-prefixed message, ignoring fields of newer versions.
@@ -30,7 +30,7 @@ fn read<M: Message>(bytes: &[u8]) -> Result<M, DecodeError> {
     let version = version_of(bytes)?;
     let mut r = Reader::new(bytes, version, false);
     r.i16()?;
-    M::read(&mut r)
+    M::decode_front(r.rest(), version)
 }
 
 fn version_of(bytes: &[u8]) -> Result<i16, DecodeError> {

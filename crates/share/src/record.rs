@@ -61,7 +61,7 @@ pub(crate) fn parse(key: &[u8], value: Option<&[u8]>) -> Result<Parsed, ReplayEr
 /// Reads a version-prefixed value.
 fn read_value<M: Message>(value: &[u8]) -> Result<M, DecodeError> {
     let version = Reader::new(value, 0, false).i16()?;
-    let mut r = Reader::new(value, version, M::is_flexible(version));
+    let mut r = Reader::stored(value, version, M::is_flexible(version));
     r.i16()?;
     M::check_version(version).map_err(|kind| r.error(kind))?;
     M::read(&mut r)

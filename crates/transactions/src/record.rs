@@ -110,7 +110,7 @@ pub(crate) fn parse(key: &[u8], value: Option<&[u8]>) -> Result<Parsed, ReplayEr
     if !(0..=LATEST_VALUE).contains(&version) {
         return Ok(Parsed::Unknown);
     }
-    let mut r = Reader::new(value, version, TransactionLogValue::is_flexible(version));
+    let mut r = Reader::stored(value, version, TransactionLogValue::is_flexible(version));
     r.i16().map_err(wrong)?;
     let value = TransactionLogValue::read(&mut r).map_err(wrong)?;
     let Some(state) = State::from_id(value.transaction_status) else {

@@ -136,7 +136,7 @@ fn response<M: Message>(api: ApiKey, version: i16, result: &Bytes) -> Option<M> 
     if api.response_header_version(version) > 0 {
         r.skip_tags().ok()?;
     }
-    M::decode(r.rest(), version).ok()
+    M::decode_response(&result.slice_ref(r.rest()), version).ok()
 }
 
 #[cfg(test)]

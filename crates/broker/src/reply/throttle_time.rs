@@ -92,7 +92,7 @@ impl Reply {
     fn amended<M: Message>(self, to: ReplyTo, amend: impl FnOnce(&mut M)) -> Result<Reply, CloseReason> {
         let body = Bytes::copy_from_slice(self.bytes.get(to.head_bytes()..).unwrap_or_default());
         // An unsupported ApiVersions request is answered in version 0, which lacks the field.
-        let Ok(mut body) = M::decode_sharing(&body, to.version) else { return Ok(self) };
+        let Ok(mut body) = M::decode_response(&body, to.version) else { return Ok(self) };
         amend(&mut body);
         Ok(Reply { last: self.last, ..to.with(&body)? })
     }

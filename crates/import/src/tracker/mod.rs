@@ -109,7 +109,7 @@ fn decode<T: Message>(bytes: &[u8], last_version: i16) -> Result<T, String> {
     if !(0..=last_version).contains(&version) {
         return Err(format!("a record has version {version}, which this release does not know"));
     }
-    T::read(&mut Reader::new(&bytes[2..], version, T::is_flexible(version)))
+    T::read(&mut Reader::stored(&bytes[2..], version, T::is_flexible(version)))
         .map_err(|error| error.to_string())
 }
 

@@ -43,7 +43,7 @@ impl MetadataRecord {
                 r.error(DecodeErrorKind::Unknown { what: "metadata record version", value: version.into() })
             );
         };
-        let mut body = Reader::new(r.rest(), version, true);
+        let mut body = Reader::stored(r.rest(), version, true);
         let record = MetadataRecord::read_body(id, &mut body)?;
         body.finish()?;
         Ok((record, version))

@@ -58,7 +58,7 @@ pub enum DecodeErrorKind {
         /// The requested version.
         version: i16,
     },
-    /// Decoding would allocate more than four times the input size plus
+    /// Decoding would exceed the allocation budget, which is at least four times the input size plus
     /// [`BUDGET_FLOOR_BYTES`](super::BUDGET_FLOOR_BYTES).
     #[error("decoding would allocate more than four times the bytes received")]
     Budget,

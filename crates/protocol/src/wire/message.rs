@@ -6,6 +6,9 @@ use super::error::{DecodeError, DecodeErrorKind, EncodeError};
 use super::reader::Reader;
 use super::writer::Writer;
 
+/// The additional memory for a long list of short names. It suffices for 100,000 topics.
+const SHORT_NAMES_BYTES: usize = 16 << 20;
+
 /// An owned protocol message or record.
 ///
 /// One struct covers all versions of a message, and the version is passed to each call. Decoding gives fields
@@ -14,7 +17,7 @@ use super::writer::Writer;
 ///
 /// The methods handle only the body; see [`frame`](crate::frame) for headers and the length prefix. Decoding
 /// is safe for untrusted input: it does not panic, and allocates at most four times the input size plus
-/// [`BUDGET_FLOOR_BYTES`](super::BUDGET_FLOOR_BYTES).
+/// [`BUDGET_FLOOR_BYTES`](super::BUDGET_FLOOR_BYTES), unless a method states more.
 pub trait Message: Sized + Default {
     /// The message's name in the schema.
     const NAME: &'static str;
@@ -92,14 +95,14 @@ pub trait Message: Sized + Default {
     /// Like [`Message::decode_sharing`], but may allocate 16 MiB more. Clients should use this for responses:
     /// a long list of short names, as in ListGroups, takes more than four times its encoded size.
     fn decode_response(bytes: &Bytes, version: i16) -> Result<Self, DecodeError> {
-        let mut r = Reader::sharing(bytes, version, Self::is_flexible(version)).allowing(16 << 20);
+        let mut r = Reader::sharing(bytes, version, Self::is_flexible(version)).allowing(SHORT_NAMES_BYTES);
         Self::decode_all(&mut r, version)
     }
 
-    /// Like [`Message::decode`], but ignores trailing bytes. Servers should use this for requests: Apache
-    /// Kafka ignores bytes after a request, and some clients send them.
+    /// Like [`Message::decode`], but ignores trailing bytes, and may allocate as much as [`Message::decode_response`].
+    /// Servers should use this for requests: Apache Kafka ignores bytes after a request, and some clients send them.
     fn decode_front(bytes: &[u8], version: i16) -> Result<Self, DecodeError> {
-        let mut r = Reader::new(bytes, version, Self::is_flexible(version));
+        let mut r = Reader::new(bytes, version, Self::is_flexible(version)).allowing(SHORT_NAMES_BYTES);
         Self::check_version(version).map_err(|kind| r.error(kind))?;
         Self::read(&mut r)
     }

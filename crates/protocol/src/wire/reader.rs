@@ -43,6 +43,12 @@ impl<'a> Reader<'a> {
         Reader { owner: Some(owner), ..Reader::new(owner, version, flexible) }
     }
 
+    /// Creates a reader for a record of a coordinator or the metadata log. Rejecting a valid one would keep its whole log from
+    /// loading, so it may allocate 64 times its size. A list of empty strings takes 24 times.
+    pub fn stored(buf: &'a [u8], version: i16, flexible: bool) -> Reader<'a> {
+        Reader::new(buf, version, flexible).allowing(buf.len().saturating_mul(60))
+    }
+
     /// Adds `bytes` to the allocation budget.
     pub(super) fn allowing(self, bytes: usize) -> Reader<'a> {
         Reader { budget_bytes: self.budget_bytes.saturating_add(bytes), ..self }

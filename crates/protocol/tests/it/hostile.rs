@@ -220,7 +220,19 @@ fn a_client_decodes_a_long_list_of_short_names() {
         let response = ListGroupsResponse { groups: (0..count).map(group).collect(), ..Default::default() };
         bytes::Bytes::from(response.to_vec(5).unwrap())
     };
-    assert!(ListGroupsResponse::decode_sharing(&listing(10_000), 5).is_err(), "the budget of a request");
+    assert!(ListGroupsResponse::decode_sharing(&listing(10_000), 5).is_err(), "the default budget");
     assert_eq!(ListGroupsResponse::decode_response(&listing(10_000), 5).unwrap().groups.len(), 10_000);
     assert!(ListGroupsResponse::decode_response(&listing(1_000_000), 5).is_err(), "still bounded");
+}
+
+#[test]
+fn a_metadata_record_with_many_short_strings_is_read_back() {
+    use ottla_protocol::metadata_records::DelegationTokenRecord;
+    use ottla_protocol::wire::Message as _;
+
+    let token = DelegationTokenRecord { renewers: vec![String::new(); 100_000], ..Default::default() };
+    let framed = [&[1, 10, 0][..], &token.to_vec(0).unwrap()].concat();
+    assert!(
+        MetadataRecord::decode_framed(&framed).unwrap().0 == MetadataRecord::DelegationTokenRecord(token)
+    );
 }

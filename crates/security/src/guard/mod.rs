@@ -162,7 +162,7 @@ fn check_decoded<R: Request<Response: 'static> + 'static>(
     };
     let encode_filter = |filter: TypedFilter<R>| -> ResponseFilter {
         Box::new(move |response: Bytes, topics: &dyn Topics| {
-            let mut response = R::Response::decode_sharing(&response, version)?;
+            let mut response = R::Response::decode_response(&response, version)?;
             filter(&mut response, topics);
             encoded(&response, version)
         })
