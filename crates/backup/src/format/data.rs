@@ -91,10 +91,12 @@ impl Pack {
         for entry in batches(bytes) {
             let entry = entry?;
             let size = entry.bytes().len();
-            if !(from..offsets.end).contains(&entry.last_offset()) || size > MAX_FRAME_BYTES {
+            let last = entry.last_offset();
+            if !(from..offsets.end).contains(&last) {
+                return Err(format!("the batch that ends at {last} is out of order"));
+            } else if size > MAX_FRAME_BYTES {
                 return Err(format!(
-                    "the batch that ends at {} is out of order or too large",
-                    entry.last_offset()
+                    "the batch that ends at {last} has {size} bytes, but a backup takes at most {MAX_FRAME_BYTES}; exclude its topic"
                 ));
             }
             if current.piece.size > 0 && current.piece.size as usize + size > BLOCK_BYTES {

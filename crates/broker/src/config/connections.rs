@@ -128,6 +128,8 @@ pub(crate) fn leader(config: &NodeConfig, failures: u32) -> Options {
     Options {
         connect_timeout: options.connect_timeout_after(failures),
         receive_buffer_bytes: replication.socket_receive_buffer_bytes,
+        // The request limits the response, except for its first batch. Rejecting that would stop replication for good.
+        max_frame_bytes: i32::MAX as usize,
         ..options
     }
 }

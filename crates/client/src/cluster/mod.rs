@@ -281,7 +281,7 @@ impl Settings {
             connect_timeout_most: properties.millis("socket.connection.setup.timeout.max.ms")?,
             request_timeout: properties.millis_of_int("request.timeout.ms")?,
             receive_buffer_bytes: receive_buffer(properties)?,
-            ..Options::default()
+            max_frame_bytes: max_frame_bytes(properties),
         };
         Ok(Settings {
             options,
@@ -293,6 +293,15 @@ impl Settings {
             },
         })
     }
+}
+
+/// Returns the default limit, unless the properties allow larger requests or responses. Producers and consumers validate them.
+fn max_frame_bytes(properties: &Properties) -> usize {
+    /// For the fields around the records.
+    const OVERHEAD_BYTES: usize = 16 << 20;
+    let keys = ["max.request.size", "fetch.max.bytes", "max.partition.fetch.bytes"];
+    let sizes = keys.into_iter().filter_map(|key| usize::try_from(properties.int(key).ok()?).ok());
+    sizes.map(|size| size + OVERHEAD_BYTES).fold(Options::default().max_frame_bytes, usize::max)
 }
 
 /// Returns `receive.buffer.bytes` only if it is set explicitly. Kafka's default would disable the kernel's

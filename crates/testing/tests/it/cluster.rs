@@ -245,3 +245,22 @@ fn isolated_node_is_fenced_and_rejoins() -> Result<()> {
     assert_eq!(values(&servers, "readers", 3)?, ["one", "more", "more"]);
     Ok(())
 }
+
+#[test]
+fn a_batch_above_100_mib_is_replicated() -> Result<()> {
+    let limit = (128 << 20).to_string();
+    let cluster = Cluster::builder()
+        .nodes(2)
+        .property("min.insync.replicas", 2)
+        .property("message.max.bytes", &limit)
+        .property("socket.request.max.bytes", &limit)
+        .start()?;
+    run(async {
+        let properties = Properties::new().with("max.request.size", &limit).with("buffer.memory", &limit);
+        let client = ottla_client::Cluster::connect(&cluster.bootstrap_servers(), &properties).await?;
+        let producer = Producer::new(client, &properties).await?;
+        let value = vec![0; 101 << 20];
+        producer.send(&ToSend { topic: TOPIC, value: Some(&value), ..Default::default() }).await?.await?;
+        Ok(())
+    })
+}
