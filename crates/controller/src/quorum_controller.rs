@@ -15,6 +15,7 @@ use ottla_metadata::image::LeaderRecovery;
 use ottla_metadata::random::Seeded;
 use ottla_metadata::{Controller, Decision, Record};
 use ottla_protocol::metadata_records::MetadataRecord;
+use ottla_protocol::wire::EncodeError;
 use ottla_quorum::{Leadership, MAX_BATCH_BYTES};
 use ottla_records::mutant;
 use tracing::{error, info, warn};
@@ -161,7 +162,7 @@ impl<A> QuorumController<A> {
     }
 
     fn propose(&mut self, records: &[Record], atomic: bool) -> Result<(), NotCommitted> {
-        let encoded: Vec<Vec<Bytes>> = batches(records, atomic).map(encode).collect();
+        let encoded: Vec<Vec<Bytes>> = batches(records, atomic).map(encode).collect::<Result<_, _>>()?;
         if let Some(size) =
             encoded.iter().map(|values| batch_size(values)).find(|&size| size > MAX_BATCH_BYTES)
         {
@@ -319,10 +320,16 @@ impl<A> QuorumController<A> {
     }
 }
 
-fn encode(records: &[Record]) -> Vec<Bytes> {
+fn encode(records: &[Record]) -> Result<Vec<Bytes>, NotCommitted> {
     let encode = |(record, version): &Record| match record.encode_framed(*version) {
-        Ok(bytes) => Bytes::from(bytes),
-        Err(error) => panic!("CONTROLLER-5 a decided record cannot be written: {error} ({record:?})"),
+        Ok(bytes) => Ok(Bytes::from(bytes)),
+        // A decision can join the strings of a request.
+        Err(error @ EncodeError::Long(_)) => {
+            error!("failed to append metadata records: {error}; the request is rejected");
+            Err(NotCommitted::TooLarge)
+        }
+        // The record is not shown, because it may have a password.
+        Err(error) => panic!("CONTROLLER-5 a decided record cannot be written: {error}"),
     };
     records.iter().map(encode).collect()
 }

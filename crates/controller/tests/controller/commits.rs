@@ -86,6 +86,8 @@ fn an_oversized_decision_changes_nothing() {
     let records = (0..300).map(|number| config(&number.to_string(), &value)).collect();
     node.decide(Decision::atomic(records, "too large"));
     assert_eq!(node.responses(), [("too large", Err(NotCommitted::TooLarge))]);
+    node.decide(Decision::atomic(vec![config("key", &value.repeat(2))], "too long"));
+    assert_eq!(node.responses().last(), Some(&("too long", Err(NotCommitted::TooLarge))));
     assert_eq!((node.controller.controller().image(), node.controller.next_offset()), (&before, next));
 }
 
