@@ -2,6 +2,7 @@
 
 pub mod cidr;
 pub mod clock;
+pub mod config_list;
 pub mod ids;
 pub mod import;
 pub mod mutant;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::config_list;
+
 use crate::error::ConfigError;
 use crate::key::{Key, Kind};
 use crate::keys;
@@ -182,18 +184,10 @@ pub fn apply(resource: Resource, before: &Overrides, changes: &[Change]) -> Resu
                 }
                 let old =
                     after.get(name).map(String::as_str).or_else(|| resource.default_text(name)).unwrap_or("");
-                let mut entries: Vec<&str> = old.split(',').filter(|entry| !entry.is_empty()).collect();
-                for entry in value.split(',') {
-                    let at = entries.iter().position(|known| *known == entry);
-                    match (operation, at) {
-                        (Operation::Append, None) => entries.push(entry),
-                        (Operation::Subtract, Some(at)) => {
-                            entries.remove(at);
-                        }
-                        _ => {}
-                    }
-                }
-                let joined = entries.join(",");
+                let joined = match operation {
+                    Operation::Append => config_list::append(old, &value),
+                    _ => config_list::subtract(old, &value),
+                };
                 after.insert(name.clone(), joined);
             }
         }

@@ -35,6 +35,11 @@ const LAST_OPERATION: i8 = TWO_PHASE_COMMIT;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
+/// The ACLs that one DeleteAcls may read without the index. The controller handles no heartbeat meanwhile.
+const MAX_SCANNED_ACLS: usize = 20_000_000;
+/// The ACLs in a DeleteAcls response, which lists an ACL again for each filter that matches it.
+const MAX_LISTED_MATCHES: usize = 100_000;
+
 fn invalid(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
 }
@@ -143,8 +148,8 @@ impl View<'_> {
     /// Returns the ACLs that a filter matches, in the order of their ids.
     fn matching_acls<'a>(&'a self, index: &'a AclIndex, filter: &'a DeleteAclsFilter) -> Vec<&'a Acl> {
         let is_match = |acl: &&Acl| matches(filter, acl);
-        match &filter.resource_name_filter {
-            Some(name) if filter.pattern_type_filter != MATCH => {
+        match indexed_name(filter) {
+            Some(name) => {
                 let candidates = index.of_resource(name, filter.principal_filter.as_deref());
                 let mut acls: Vec<&Acl> = candidates.filter(is_match).collect();
                 acls.stable_sort_by_key(|acl| acl.id);
@@ -159,8 +164,20 @@ impl View<'_> {
         index: &AclIndex,
         request: &DeleteAclsRequest,
     ) -> Decision<DeleteAclsResponse> {
+        let reject_all = |message: String| {
+            let (error_code, error_message) = outcome::<()>(Err(invalid(message)));
+            let result = DeleteAclsFilterResult { error_code, error_message, matching_acls: Vec::new() };
+            let filter_results = vec![result; request.filters.len()];
+            Decision::atomic(Vec::new(), DeleteAclsResponse { throttle_time_ms: 0, filter_results })
+        };
+        let scans = request.filters.iter().filter(|filter| indexed_name(filter).is_none()).count();
+        if scans.saturating_mul(self.image.acls.len()) > MAX_SCANNED_ACLS {
+            return reject_all(
+                "Too many filters must read every ACL. Send fewer filters in each request.".into(),
+            );
+        }
         let mut gone: BTreeSet<Uuid> = BTreeSet::new();
-        let mut filter_results = Vec::new();
+        let (mut filter_results, mut listed) = (Vec::new(), 0);
         for filter in &request.filters {
             let mut result = DeleteAclsFilterResult { error_message: None, ..Default::default() };
             match validate_filter(filter) {
@@ -172,17 +189,17 @@ impl View<'_> {
                     }
                 }
             }
-            filter_results.push(result);
-        }
-        if gone.len() > MAX_RECORDS_PER_REQUEST {
-            let error = invalid(format!(
-                "Cannot remove more than {MAX_RECORDS_PER_REQUEST} acls in a single delete operation."
-            ));
-            for result in &mut filter_results {
-                (result.error_code, result.error_message) = outcome::<()>(Err(error.clone()));
-                result.matching_acls.clear();
+            listed += result.matching_acls.len();
+            if gone.len() > MAX_RECORDS_PER_REQUEST {
+                return reject_all(format!(
+                    "Cannot remove more than {MAX_RECORDS_PER_REQUEST} acls in a single delete operation."
+                ));
+            } else if listed > MAX_LISTED_MATCHES {
+                return reject_all(format!(
+                    "The filters have more than {MAX_LISTED_MATCHES} matches. Send fewer overlapping filters."
+                ));
             }
-            gone.clear();
+            filter_results.push(result);
         }
         let remove = |id| {
             let record = RemoveAccessControlEntryRecord { id };
@@ -191,6 +208,11 @@ impl View<'_> {
         let records = gone.into_iter().map(remove).collect();
         Decision::atomic(records, DeleteAclsResponse { throttle_time_ms: 0, filter_results })
     }
+}
+
+/// Returns the resource name under which the index has all matches of a filter.
+fn indexed_name(filter: &DeleteAclsFilter) -> Option<&str> {
+    filter.resource_name_filter.as_deref().filter(|_| filter.pattern_type_filter != MATCH)
 }
 
 /// Handles DescribeAcls: returns the matching ACLs, grouped by resource.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::config_list;
 use ottla_base::import::STATE_KEY;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::alter_configs_request::AlterConfigsRequest;
@@ -23,7 +24,7 @@ use crate::image::config::{
     BROKER, CLIENT_METRICS, CORDONED_LOG_DIRS, ConfigMap, ConfigResource, GROUP, MIN_INSYNC_REPLICAS, TOPIC,
 };
 
-/// Longest value a configuration may have, in UTF-16 units as Java counts.
+/// Longest value a configuration may have, in bytes, as its record counts.
 const MAX_VALUE_LENGTH: usize = i16::MAX as usize;
 
 /// An operation on one key.
@@ -234,17 +235,7 @@ impl View<'_> {
             ));
         }
         let old = old.cloned().or_else(|| self.rules.default_value(resource.kind, key)).unwrap_or_default();
-        let mut parts: Vec<&str> = old.split(',').filter(|part| !part.is_empty()).collect();
-        for part in list.split(',') {
-            match parts.iter().position(|known| *known == part) {
-                None if append => parts.push(part),
-                Some(at) if !append => {
-                    parts.remove(at);
-                }
-                _ => {}
-            }
-        }
-        Ok(Some(parts.join(",")))
+        Ok(Some(if append { config_list::append(&old, &list) } else { config_list::subtract(&old, &list) }))
     }
 
     /// Validates changes: ELR and cordoning restrictions, value size, the resource name, and the
@@ -288,7 +279,7 @@ impl View<'_> {
                 None => {
                     all.remove(key);
                 }
-                Some(value) if value.encode_utf16().count() > MAX_VALUE_LENGTH => {
+                Some(value) if value.len() > MAX_VALUE_LENGTH => {
                     return invalid(format!(
                         "The configuration value cannot be added because it exceeds the maximum value size of \
                          {MAX_VALUE_LENGTH} bytes."
