@@ -191,7 +191,7 @@ fn find_streaming(
 ) -> Result<Option<(TimestampMs, Offset)>, EntryError> {
     let codec = batch.compression();
     let codec = codec.ok_or(DecompressError::UnknownCodec { id: batch.attributes.compression_id() })?;
-    let mut stream = RecordStream::new(batch, codec);
+    let mut stream = RecordStream::new(batch, codec, usize::MAX);
     for _ in 0..batch.count {
         let record = stream.skim().map_err(|stream_error| match stream_error {
             StreamError::Record(error) => EntryError::Record(error),

@@ -1,6 +1,6 @@
 //! Streams the records of a large compressed batch, keeping only the fields that validation needs.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Take};
 
 use super::skim::Skimmed;
 use super::{RecordError, RecordFault, skim_record};
@@ -13,7 +13,7 @@ const PIECE_BYTES: usize = 256 << 10;
 /// A streaming reader of a batch's records.
 pub(crate) struct RecordStream<'a> {
     codec: Compression,
-    reader: BufReader<Box<dyn Read + 'a>>,
+    reader: BufReader<Take<Box<dyn Read + 'a>>>,
     index: i32,
 }
 
@@ -35,9 +35,15 @@ impl From<RecordFault> for Fault {
 }
 
 impl<'a> RecordStream<'a> {
-    pub(crate) fn new(batch: &Batch<'a>, codec: Compression) -> RecordStream<'a> {
-        let reader = BufReader::with_capacity(PIECE_BYTES, streaming::reader(codec, batch.body()));
-        RecordStream { codec, reader, index: 0 }
+    /// Creates a stream that ends soon after `cap` decompressed bytes.
+    pub(crate) fn new(batch: &Batch<'a>, codec: Compression, cap: usize) -> RecordStream<'a> {
+        let body = streaming::reader(codec, batch.body()).take((cap as u64).saturating_add(1));
+        RecordStream { codec, reader: BufReader::with_capacity(PIECE_BYTES, body), index: 0 }
+    }
+
+    /// Returns whether more bytes than the cap were decompressed.
+    pub(crate) fn exceeds_cap(&self) -> bool {
+        self.reader.get_ref().limit() == 0
     }
 
     /// The next record.

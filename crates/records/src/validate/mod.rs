@@ -23,6 +23,10 @@ use crate::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
 use crate::record::{RecordError, RecordFault, RecordStream, Skimmed, StreamError, skim_record};
 use crate::{Compression, TimestampType};
 
+/// The largest decompressed size of a batch that can be compacted, so a compacted topic rejects larger ones. It exceeds anything
+/// that a batch of the default size can expand to with gzip, LZ4 or Snappy.
+pub const MAX_COMPACTED_BYTES: usize = 1 << 30;
+
 /// The topic settings that validation applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
@@ -264,7 +268,7 @@ pub fn oversized_record(batch: &Batch<'_>, max: usize) -> Result<Option<usize>, 
     let Some(codec) = batch.compression().filter(|codec| *codec != Compression::None) else {
         return Ok(None);
     };
-    let mut stream = RecordStream::new(batch, codec);
+    let mut stream = RecordStream::new(batch, codec, usize::MAX);
     let found = (0..batch.count).find_map(|_| stream.skim_within(max).transpose());
     Ok(found.transpose()?)
 }
@@ -277,9 +281,14 @@ fn check_streaming(
     require_keys: bool,
     window: &Window,
 ) -> Result<TimestampMs, Rejected> {
-    let mut stream = RecordStream::new(batch, codec);
+    let cap = if require_keys { MAX_COMPACTED_BYTES } else { usize::MAX };
+    let mut stream = RecordStream::new(batch, codec, cap);
     let next = |_| stream.skim().map_err(Rejected::from);
-    let max_timestamp = list_invalid_records(batch.header(), require_keys, window, next)?;
+    let checked = list_invalid_records(batch.header(), require_keys, window, next);
+    if stream.exceeds_cap() {
+        return Err(Rejected::Decompress(DecompressError::TooLarge { cap }));
+    }
+    let max_timestamp = checked?;
     stream.end()?;
     Ok(max_timestamp)
 }

@@ -391,3 +391,22 @@ fn records_of_compressed_batches_are_as_long_as_the_topic_allows() {
     }
     assert_eq!(check(Compression::None, 1), Ok(None), "max.message.bytes bounds these");
 }
+
+#[test]
+#[cfg(feature = "zstd")]
+fn a_compacted_topic_rejects_a_batch_that_cannot_be_compacted() {
+    use std::io::Write as _;
+
+    // One record, whose value is never in memory as a whole. The lengths are the varints of 2^30 + 10 and 2^30.
+    let mut body = zstd::Encoder::new(Vec::new(), 1).unwrap();
+    body.write_all(&[0x94, 0x80, 0x80, 0x80, 0x08, 0, 0, 0, 0, 0x80, 0x80, 0x80, 0x80, 0x08]).unwrap();
+    let zeros = vec![0; 1 << 20];
+    (0..1024).for_each(|_| body.write_all(&zeros).unwrap());
+    body.write_all(&[0]).unwrap();
+    let small = batch_of(Compression::Zstd, &[NewRecord::new(NOW, None, None)]);
+    let bytes = sealed(*Batch::parse(&small).unwrap().header(), &body.finish().unwrap());
+    let streamed = Rules { max_decompressed_bytes: 1 << 20, timestamp_before_max_ms: 1, ..Rules::default() };
+    assert_eq!(check(&bytes, &streamed).err(), None);
+    let too_large = Rejected::Decompress(DecompressError::TooLarge { cap: 1 << 30 });
+    assert_eq!(check(&bytes, &Rules { require_keys: true, ..streamed }).err(), Some(too_large));
+}

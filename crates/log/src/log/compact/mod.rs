@@ -46,9 +46,8 @@ use rewrite::Outcome;
 use skip_ranges::SkipRanges;
 use transactions::Transactions;
 
-/// The limit on a batch's decompressed size. Topics limit only the compressed size, so this exceeds anything
-/// that a batch of the default size can expand to with gzip, LZ4 or Snappy.
-const MAX_DECOMPRESSED: usize = 1 << 30;
+/// The limit on a batch's decompressed size.
+const MAX_DECOMPRESSED: usize = ottla_records::validate::MAX_COMPACTED_BYTES;
 /// The largest buffer that is kept between compactions.
 const KEPT_BYTES: usize = 1 << 20;
 
