@@ -4,7 +4,7 @@
 //! Each partition has one stable value, which a plain fetch returns, and the values of in-flight appends in
 //! order. Decisions use the latest value. A failed append removes only its own value.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use ottla_base::sort::StableSort;
@@ -46,12 +46,12 @@ impl Committed {
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct Cell {
     stable: Option<Committed>,
-    issued: Vec<(AppendId, Option<Committed>)>,
+    issued: VecDeque<(AppendId, Option<Committed>)>,
 }
 
 impl Cell {
     fn latest(&self) -> Option<&Committed> {
-        self.issued.last().map_or(self.stable.as_ref(), |(_, value)| value.as_ref())
+        self.issued.back().map_or(self.stable.as_ref(), |(_, value)| value.as_ref())
     }
 
     fn is_bare(&self) -> bool {
@@ -171,16 +171,16 @@ impl Offsets {
 
     /// Registers a value that append `id` is writing.
     pub(crate) fn issue(&mut self, id: AppendId, place: &GroupPartition, value: Option<Committed>) {
-        self.cell_mut(place).issued.push((id, value));
+        self.cell_mut(place).issued.push_back((id, value));
     }
 
     /// Completes append `id` for this partition. `record_offset` is `None` if the append failed.
     pub(crate) fn complete_write(&mut self, id: AppendId, place: GroupPartition, record_offset: Option<i64>) {
         let cell = self.cell_mut(&place);
-        let Some(at) = cell.issued.iter().position(|(issued, _)| *issued == id) else {
+        let at = cell.issued.iter().position(|(issued, _)| *issued == id);
+        let Some((_, value)) = at.and_then(|at| cell.issued.remove(at)) else {
             panic!("GROUPS-5 append {id} completed an offset that it did not write");
         };
-        let (_, value) = cell.issued.remove(at);
         match record_offset {
             // During loading a transaction marker applies immediately, while earlier uncommitted records
             // apply only when the high watermark passes them. The record with the higher offset must still

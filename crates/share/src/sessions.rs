@@ -89,6 +89,11 @@ impl ShareSessions {
         self.all.keys().any(|owner| owner.group_id == group_id)
     }
 
+    /// Returns whether the member has a session.
+    pub fn contains(&self, owner: &SessionOwner) -> bool {
+        self.all.contains_key(owner)
+    }
+
     /// Returns the partitions of a member's session; none if it has no session.
     pub fn partitions(&self, owner: &SessionOwner) -> &[SessionPartition] {
         self.all.get(owner).map_or(&[], |session| &session.partitions)

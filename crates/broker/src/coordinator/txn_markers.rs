@@ -1,5 +1,6 @@
 //! Appends transaction markers to the partitions that this node leads, for remote and local coordinators.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_groups::{Client, Marker, Request, Response};
@@ -57,36 +58,24 @@ pub(crate) async fn write(
         for topic in &marker.topics {
             for &index in &topic.partition_indexes {
                 let of = append(replicas, groups, marker, &topic.name, index);
-                written.push((marker.producer_id, topic.name.clone(), index, of));
+                written.push((marker.producer_id, topic.name.as_str(), index, of));
             }
         }
     }
-    let mut response = WriteTxnMarkersResponse { markers: Vec::new() };
+    // Coordinators expect the results to be grouped by producer id.
+    let mut producers: BTreeMap<i64, BTreeMap<&str, Vec<WritableTxnMarkerPartitionResult>>> = BTreeMap::new();
     for (producer_id, name, partition_index, of) in written {
         let error_code = of.done(deadline).await.code();
         let result = WritableTxnMarkerPartitionResult { partition_index, error_code };
-        note(&mut response, producer_id, name, result);
+        producers.entry(producer_id).or_default().entry(name).or_default().push(result);
     }
-    response
-}
-
-/// Adds a result to the response. Coordinators expect the results to be grouped by producer id.
-fn note(
-    response: &mut WriteTxnMarkersResponse,
-    producer_id: i64,
-    name: String,
-    result: WritableTxnMarkerPartitionResult,
-) {
-    let markers = &mut response.markers;
-    let at = markers.iter().position(|marker| marker.producer_id == producer_id).unwrap_or_else(|| {
-        markers.push(WritableTxnMarkerResult { producer_id, topics: Vec::new() });
-        markers.len() - 1
+    let markers = producers.into_iter().map(|(producer_id, topics)| {
+        let topics = topics
+            .into_iter()
+            .map(|(name, partitions)| WritableTxnMarkerTopicResult { name: name.to_owned(), partitions });
+        WritableTxnMarkerResult { producer_id, topics: topics.collect() }
     });
-    let topics = &mut markers[at].topics;
-    match topics.iter_mut().find(|topic| topic.name == name) {
-        Some(topic) => topic.partitions.push(result),
-        None => topics.push(WritableTxnMarkerTopicResult { name, partitions: vec![result] }),
-    }
+    WriteTxnMarkersResponse { markers: markers.collect() }
 }
 
 fn append(

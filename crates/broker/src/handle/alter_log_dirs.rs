@@ -25,6 +25,11 @@ const MAX_NAME: usize = 255;
 /// Starts the moves. A move that is reported as successful is recorded on disk and resumes after a restart.
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterReplicaLogDirsRequest = call.owned()?;
+    let topics = request.dirs.iter().flat_map(|dir| &dir.topics);
+    call.check_partition_results(topics.map(|it| (&*it.name, it.partitions.len())))?;
+    call.check_name_copies(
+        request.dirs.iter().map(|dir| (&*dir.path, dir.topics.iter().map(|it| it.partitions.len()).sum())),
+    )?;
     let (services, to) = (call.services().clone(), call.reply_to());
     let (done, result) = oneshot::channel();
     call.services().replicas.background().run(move || drop(done.send(relocate_all(&services, &request))));

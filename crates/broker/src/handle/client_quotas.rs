@@ -27,6 +27,8 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterClientQuotasRequest = call.owned()?;
     call.check_response_size(request.entries.len(), 2 * size_of::<EntryData>() + 160)?;
+    let lookups = ip_entities(&request).filter(|name| name.parse::<IpAddr>().is_err()).count();
+    call.check_short_list(lookups, "host names")?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
         let hosts = hosts(&request).await;
@@ -61,12 +63,16 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     })))
 }
 
+fn ip_entities(request: &AlterClientQuotasRequest) -> impl Iterator<Item = &String> {
+    let entities = request.entries.iter().flat_map(|entry| &entry.entity);
+    entities.filter(|it| it.entity_type == IP).filter_map(|it| it.entity_name.as_ref())
+}
+
 /// Returns the request's `ip` entities that are addresses or resolvable host names. They are resolved here so
 /// that DNS does not block the controller.
 async fn hosts(request: &AlterClientQuotasRequest) -> HashSet<String> {
     let mut hosts = HashSet::new();
-    let entities = request.entries.iter().flat_map(|entry| &entry.entity);
-    for name in entities.filter(|it| it.entity_type == IP).filter_map(|it| it.entity_name.as_ref()) {
+    for name in ip_entities(request) {
         let is_host = name.parse::<IpAddr>().is_ok()
             || lookup_host((name.as_str(), 0)).await.is_ok_and(|mut found| found.next().is_some());
         if is_host {

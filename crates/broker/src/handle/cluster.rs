@@ -116,6 +116,9 @@ fn controllers(image: &Image, listener: &str) -> Vec<DescribeClusterBroker> {
 
 pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: ElectLeadersRequest = call.owned()?;
+    call.check_partition_results(
+        request.topic_partitions.iter().flatten().map(|it| (&*it.topic, it.partitions.len())),
+    )?;
     if call.version() == 0 {
         // The first version elects preferred leaders only.
         request.election_type = 0;

@@ -1,6 +1,7 @@
 //! The delegation token APIs (keys 38 to 41), with the errors of Kafka's `KafkaApis` and `ControllerApis`.
 //! The client must be authenticated, and not with a token. The active controller makes the changes.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,11 +152,11 @@ pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         Ok(tokens) => tokens,
         Err((error_code, _)) => return call.reply(&with_error(error_code)),
     };
-    let owners: Option<Vec<String>> = request.owners.map(|owners| {
+    let owners: Option<HashSet<String>> = request.owners.map(|owners| {
         owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect()
     });
     let is_requested = |token: &&Arc<Token>| {
-        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| is_owner_or_renewer(token, owner)))
+        owners.as_ref().is_none_or(|owners| principals(token).any(|it| owners.contains(it)))
     };
     let image = call.services().metadata.image();
     let found = image.tokens.values().filter(is_requested);
@@ -163,11 +164,9 @@ pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     call.reply(&DescribeDelegationTokenResponse { tokens: descriptions.collect(), ..Default::default() })
 }
 
-/// Returns whether the principal is the token's owner, its requester or a renewer.
-fn is_owner_or_renewer(token: &Token, principal: &str) -> bool {
-    token.owner == principal
-        || token.requester == principal
-        || token.renewers.iter().any(|renewer| renewer == principal)
+/// Returns the token's owner, its requester and its renewers.
+fn principals(token: &Token) -> impl Iterator<Item = &String> {
+    [&token.owner, &token.requester].into_iter().chain(&token.renewers)
 }
 
 fn described(token: &Token, tokens: &DelegationTokens, version: i16) -> DescribedDelegationToken {

@@ -94,7 +94,10 @@ fn code(reason: &CloseReason) -> ErrorCode {
     }
     info!("rejected a forwarded request: {reason}");
     match reason {
-        CloseReason::Body { .. } | CloseReason::Head(_) => ErrorCode::InvalidRequest,
+        CloseReason::Body { .. }
+        | CloseReason::Head(_)
+        | CloseReason::ResponseTooLarge { .. }
+        | CloseReason::OverLimit { .. } => ErrorCode::InvalidRequest,
         CloseReason::NotServed { .. } | CloseReason::Version { .. } => ErrorCode::UnsupportedVersion,
         _ => ErrorCode::UnknownServerError,
     }

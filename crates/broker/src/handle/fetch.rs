@@ -35,6 +35,12 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     call.check_response_size(count, PARTITION_BYTES)?;
     let count = request.forgotten_topics_data.iter().map(|topic| 1 + topic.partitions.len()).sum();
     call.check_response_size(count, 2 * size_of::<(TopicRef, i32)>())?;
+    if version < IDS_FROM {
+        call.check_name_copies(request.topics.iter().map(|it| (it.topic, it.partitions.len())))?;
+        call.check_name_copies(
+            request.forgotten_topics_data.iter().map(|it| (it.topic, it.partitions.len())),
+        )?;
+    }
     let forgotten: Vec<(TopicRef, i32)> = request
         .forgotten_topics_data
         .iter()

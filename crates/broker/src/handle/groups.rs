@@ -1,7 +1,7 @@
 //! JoinGroup, SyncGroup, Heartbeat, LeaveGroup, DescribeGroups, ListGroups and DeleteGroups: routed to the
 //! group's coordinator shard.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use ottla_base::sort::CollectBTree;
 use ottla_groups::{Client, GroupResponse, Moment, Request, Response, Shard, Token};
@@ -83,6 +83,7 @@ fn encode(to: ReplyTo, response: GroupResponse) -> Result<Reply, CloseReason> {
 
 pub(crate) fn join(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: JoinGroupRequest = call.owned()?;
+    call.check_short_list(request.protocols.len(), "protocols")?;
     let (group, member) = (request.group_id.clone(), request.member_id.clone());
     respond(
         call,
@@ -104,17 +105,24 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 
 pub(crate) fn leave(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: LeaveGroupRequest = call.owned()?;
+    call.check_results(request.members.len())?;
     let group_id = request.group_id.clone();
     respond(call, submit(call, &group_id, Request::LeaveGroup(request)))
 }
 
-/// Groups the group ids by their `__consumer_offsets` partition.
+/// Returns each ID once, in order. Every repeat would copy its stored state into the response.
+pub(super) fn distinct(ids: impl IntoIterator<Item = String>) -> impl Iterator<Item = String> {
+    let mut seen: HashSet<String> = HashSet::new();
+    ids.into_iter().filter(move |id| seen.insert(id.clone()))
+}
+
+/// Groups the distinct group ids by their `__consumer_offsets` partition.
 pub(super) fn by_partition(
     call: &Call<'_>,
     groups: impl IntoIterator<Item = String>,
 ) -> BTreeMap<i32, Vec<String>> {
     let mut shards: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-    for group in groups {
+    for group in distinct(groups) {
         shards.entry(call.services().group_partition(&group)).or_default().push(group);
     }
     shards
@@ -183,6 +191,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 
 pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListGroupsRequest = call.owned()?;
+    call.check_short_list(request.states_filter.len() + request.types_filter.len(), "filters")?;
     let futures: Vec<GroupFuture> = call
         .services()
         .groups
@@ -207,6 +216,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 
 pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DeleteGroupsRequest = call.owned()?;
+    call.check_results(request.groups_names.len())?;
     // As in Kafka, a group that is named twice is deleted once.
     let names: BTreeSet<String> = request.groups_names.into_iter().collect_btree();
     let (services, to) = (call.services().clone(), call.reply_to());

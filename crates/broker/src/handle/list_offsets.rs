@@ -35,6 +35,7 @@ pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, Clos
     let read_committed = call.version() >= 2 && request.isolation_level == 1;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     call.check_response_size(count, size_of::<ListOffsetsPartitionResponse>() + SEEN_BYTES)?;
+    call.check_name_copies(request.topics.iter().map(|it| (it.name, it.partitions.len())))?;
     let (mut seen, mut twice) = (HashSet::with_capacity(count.min(1024)), HashSet::new());
     for topic in request.topics {
         for p in topic.partitions {

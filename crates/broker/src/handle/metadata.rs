@@ -57,6 +57,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let topics = image.topics.iter_by_name().map(|t| describe(&image, t, &options)).collect();
         return call.reply(&build_response(services, &image, &options, topics));
     };
+    call.check_response_size(topics.len(), size_of::<MetadataResponseTopic>() + SEEN_BYTES)?;
     if version < IDS_FROM && topics.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()) {
         // Versions 10 and 11 have a topic id field, but no broker ever supported it.
         let name = |name: Option<&str>| {
@@ -65,7 +66,6 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let topics = topics.iter().map(|t| name(t.name)).collect();
         return call.reply(&MetadataResponse { topics, ..Default::default() });
     }
-    call.check_response_size(topics.len(), size_of::<MetadataResponseTopic>() + SEEN_BYTES)?;
     let mut found = Vec::with_capacity(topics.len().min(4096));
     let mut missing: Vec<String> = Vec::new();
     // A duplicated topic appears once in the response.

@@ -1,7 +1,7 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete. Topics are resolved here; the group's coordinator shard holds
 //! the offsets.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -19,12 +19,14 @@ use ottla_protocol::messages::offset_commit_response::{
 use ottla_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions,
 };
 use ottla_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest,
 };
+use uuid::Uuid;
 
 use crate::handle::groups::{submit, submit_to_partition};
 use crate::reply::{CloseReason, Outcome};
@@ -35,12 +37,18 @@ pub(super) const COORDINATOR_STOPPED: CloseReason =
 /// The first versions of OffsetCommit and OffsetFetch that name topics by id.
 const IDS_FROM: i16 = 10;
 /// The memory that one offset uses, as a record and in the group, until it is written to the log.
-pub(super) const RECORD_BYTES: usize = 400;
+const RECORD_BYTES: usize = 400;
+
+/// Rejects a request whose `count` offset records would be too large. Each has the group's ID in its key.
+pub(super) fn check_records(call: &Call<'_>, group_id: &str, count: usize) -> Result<(), CloseReason> {
+    call.check_response_size(count, RECORD_BYTES)?;
+    call.check_name_copies([(group_id, count)])
+}
 
 pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: OffsetCommitRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    call.check_response_size(count, RECORD_BYTES)?;
+    check_records(call, &request.group_id, count)?;
     let image = call.services().metadata.image();
     let by_id = call.version() >= IDS_FROM;
     let mut rejected = Vec::new();
@@ -139,10 +147,14 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let version = call.version();
     let require_stable = version >= 7 && request.require_stable;
     let image = call.services().metadata.image();
-    let groups = offset_fetch::groups(request, version);
+    let mut groups = offset_fetch::groups(request, version);
     let topics = groups.iter().flat_map(|group| group.topics.iter().flatten());
     let count = groups.len() + topics.map(|topic| 1 + topic.partition_indexes.len()).sum::<usize>();
     call.check_response_size(count, size_of::<OffsetFetchResponsePartitions>())?;
+    call.check_name_copies(groups.iter().map(|group| {
+        (&*group.group_id, group.topics.iter().flatten().map(|topic| topic.partition_indexes.len()).sum())
+    }))?;
+    remove_repeats(&mut groups);
     let mut waiting = Vec::new();
     for mut group in groups {
         let mut unknown = Vec::new();
@@ -183,6 +195,20 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     })))
 }
 
+/// Removes what an OffsetFetch requests a second time. Each repeat would copy the offsets' metadata.
+fn remove_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
+    let mut whole: HashSet<String> = HashSet::new();
+    groups.retain(|group| group.topics.is_some() || whole.insert(group.group_id.clone()));
+    let mut seen: HashMap<&str, HashMap<(&str, Uuid), HashSet<i32>>> = HashMap::new();
+    for group in groups {
+        let of_group = seen.entry(&group.group_id).or_default();
+        for topic in group.topics.iter_mut().flatten() {
+            let of_topic = of_group.entry((&topic.name, topic.topic_id)).or_default();
+            topic.partition_indexes.retain(|index| of_topic.insert(*index));
+        }
+    }
+}
+
 /// Fills in topic ids. Deleted topics are omitted, because they have no id to return.
 fn with_ids(image: &Image, group: &mut OffsetFetchResponseGroup) {
     group.topics.retain_mut(|topic| {
@@ -199,7 +225,7 @@ fn with_ids(image: &Image, group: &mut OffsetFetchResponseGroup) {
 pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: OffsetDeleteRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    call.check_response_size(count, RECORD_BYTES)?;
+    check_records(call, &request.group_id, count)?;
     let image = call.services().metadata.image();
     let mut rejected = Vec::new();
     for topic in &mut request.topics {

@@ -73,6 +73,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ProduceRequestView<'_> = call.view()?;
     let count = request.topic_data.iter().map(|topic| 1 + topic.partition_data.len()).sum();
     call.check_response_size(count, size_of::<PartitionProduceResponse>() + size_of::<DelayedProduce>())?;
+    call.check_name_copies(request.topic_data.iter().map(|it| (it.name, it.partition_data.len())))?;
     if import::is_import(call, &request) {
         return import::handle(call, &request);
     }
@@ -185,9 +186,10 @@ fn append_all(
     let (mut results, mut queued) = (Results::default(), Vec::new());
     results.response.responses.reserve_exact(request.topic_data.len().min(1024));
     let overridden = request_checks::overridden(request);
+    let mut indexes = request_checks::TopicIndexes::new();
     for (topic_at, topic) in request.topic_data.iter().enumerate() {
         let position = match overridden {
-            Some(_) => request_checks::topic_index(&mut results.response.responses, &topic),
+            Some(_) => request_checks::topic_index(&mut indexes, &mut results.response.responses, &topic),
             None => request_checks::push_topic(&mut results.response.responses, &topic),
         };
         for (at, data) in topic.partition_data.iter().enumerate() {

@@ -1,5 +1,7 @@
 //! DescribeProducers (key 61): the idempotent producers that a partition remembers (KIP-664).
 
+use std::collections::HashSet;
+
 use ottla_client::exception;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_response::{
@@ -13,9 +15,14 @@ use crate::request::Call;
 use crate::storage::nonblocking::Retry;
 
 pub(crate) fn describe(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, CloseReason> {
-    let request: DescribeProducersRequest = call.owned()?;
-    let count = request.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
-    call.check_response_size(count, size_of::<PartitionResponse>())?;
+    let mut request: DescribeProducersRequest = call.owned()?;
+    call.check_partition_results(request.topics.iter().map(|it| (&*it.name, it.partition_indexes.len())))?;
+    // Each repeat would list the partition's producers again.
+    let mut seen: HashSet<(&str, i32)> = HashSet::new();
+    for topic in &mut request.topics {
+        let name = topic.name.as_str();
+        topic.partition_indexes.retain(|index| seen.insert((name, *index)));
+    }
     let image = call.services().metadata.image();
     let topics = request
         .topics

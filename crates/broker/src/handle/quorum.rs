@@ -19,6 +19,7 @@ const DIRECTORIES_AND_NODES_FROM: i16 = 2;
 
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeQuorumRequest = call.owned()?;
+    call.check_partition_results(request.topics.iter().map(|it| (&*it.topic_name, it.partitions.len())))?;
     if !is_metadata_partition(&request) {
         return call.reply(&unknown_partitions(request));
     }

@@ -12,6 +12,7 @@ use crate::request::Call;
 
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: AlterPartitionReassignmentsRequest = call.owned()?;
+    call.check_partition_results(request.topics.iter().map(|it| (&*it.name, it.partitions.len())))?;
     if call.version() == 0 {
         // Version 0 lacks the field and always allows changing the replication factor.
         request.allow_replication_factor_change = true;
@@ -32,6 +33,9 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 
 pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.owned()?;
+    call.check_partition_results(
+        request.topics.iter().flatten().map(|it| (&*it.name, it.partition_indexes.len())),
+    )?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
         let result = controller.submit(request.timeout_ms, move |cx| {

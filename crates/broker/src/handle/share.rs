@@ -86,6 +86,7 @@ fn parse_acks(
 
 pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ShareFetchRequest = call.owned()?;
+    call.check_stored_id(request.group_id.as_deref().unwrap_or_default())?;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     call.check_response_size(count, PARTITION_BYTES)?;
     let fail =
@@ -229,6 +230,7 @@ fn take_excess_unknown(
 
 pub(crate) fn acknowledge(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ShareAcknowledgeRequest = call.owned()?;
+    call.check_stored_id(request.group_id.as_deref().unwrap_or_default())?;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     call.check_response_size(count, PARTITION_BYTES)?;
     let fail = |error: ErrorCode| {

@@ -59,6 +59,7 @@ pub(super) async fn call_shard(
 
 pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ShareGroupHeartbeatRequest = call.owned()?;
+    call.check_stored_id(&request.group_id)?;
     if !share::is_served(&call.services().metadata.image()) {
         let error_code = ErrorCode::UnsupportedVersion.code();
         return call.reply(&ShareGroupHeartbeatResponse { error_code, ..Default::default() });

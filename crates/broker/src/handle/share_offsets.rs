@@ -39,7 +39,9 @@ const PARTITION_BYTES: usize = 300;
 const LATEST: i64 = -1;
 
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
-    let request: DescribeShareGroupOffsetsRequest = call.owned()?;
+    let mut request: DescribeShareGroupOffsetsRequest = call.owned()?;
+    let mut whole: BTreeSet<String> = BTreeSet::new();
+    request.groups.retain(|group| group.topics.is_some() || whole.insert(group.group_id.clone()));
     let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
     call.check_response_size(
         request.groups.len() + topics.map(|it| 1 + it.partitions.len()).sum::<usize>(),
@@ -91,7 +93,7 @@ async fn describe_group(
         known.get(topic).is_some_and(|partitions: &BTreeSet<i32>| partitions.contains(partition))
     };
     let places = topics.iter().flat_map(|(_, id, all)| all.iter().map(|partition| (*id, *partition)));
-    let places: Vec<(Uuid, i32)> = places.filter(is_known).collect();
+    let places: BTreeSet<(Uuid, i32)> = places.filter(is_known).collect_btree();
     let requests = places.into_iter().map(|at| (at, state::Request::Summarize)).collect();
     let found = services.persister.send_all(&group_id, requests).await;
     let found: BTreeMap<(Uuid, i32), state::StoredState> =
@@ -181,6 +183,7 @@ async fn not_found_message(services: &Arc<Services>, group: &str, error: ErrorCo
 
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterShareGroupOffsetsRequest = call.owned()?;
+    call.check_stored_id(&request.group_id)?;
     call.check_response_size(request.topics.iter().map(|it| 1 + it.partitions.len()).sum(), PARTITION_BYTES)?;
     let (services, to) = (call.services().clone(), call.reply_to());
     let image = services.metadata.image();

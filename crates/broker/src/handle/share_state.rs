@@ -39,6 +39,7 @@ macro_rules! handle_partitions {
         let request: $request = $call.owned()?;
         let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
         $call.check_response_size(count, PARTITION_BYTES)?;
+        $call.check_stored_id(&request.group_id)?;
         let image = $call.services().metadata.image();
         let mut pending: Vec<PendingPartition> = Vec::with_capacity(count);
         for topic in request.topics {

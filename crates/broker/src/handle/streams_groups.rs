@@ -35,6 +35,8 @@ const ASSIGNOR: &str = "sticky";
 const NOT_STORED: i8 = 1;
 /// The maximum number of topic creation failures listed in a status.
 const MAX_LISTED_FAILURES: usize = 3;
+/// The maximum number of topics in a topology, counting each use. Sizing a chain of repartition topics is quadratic.
+const MAX_TOPOLOGY_TOPICS: usize = 10_000;
 
 fn is_served(call: &Call<'_>) -> bool {
     are_served(call, STREAMS_VERSION, "streams")
@@ -51,6 +53,7 @@ struct Member {
 
 pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: StreamsGroupHeartbeatRequest = call.owned()?;
+    check_size(call, &request)?;
     let with_error = |error: ErrorCode, error_message| {
         let error_code = error.code();
         call.reply(&StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() })
@@ -88,6 +91,21 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             member.respond(response)
         }))),
     }
+}
+
+fn check_size(call: &Call<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), CloseReason> {
+    call.check_stored_id(&request.member_id)?;
+    call.check_stored_id(request.process_id.as_deref().unwrap_or_default())?;
+    let mut topics = 0;
+    for part in request.topology.iter().flat_map(|topology| &topology.subtopologies) {
+        call.check_stored_id(&part.subtopology_id)?;
+        topics += (part.source_topics.len() + part.repartition_source_topics.len()).max(1);
+        topics += part.repartition_sink_topics.len() + part.state_changelog_topics.len();
+        for group in &part.copartition_groups {
+            topics += group.source_topics.len() + group.repartition_source_topics.len();
+        }
+    }
+    call.check_limit(topics, MAX_TOPOLOGY_TOPICS, "topics in the topology")
 }
 
 /// Returns an error message if the topology uses an invalid topic name or one of the cluster's internal

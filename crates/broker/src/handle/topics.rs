@@ -32,6 +32,7 @@ fn quota(call: &Call<'_>, strict_from: i16) -> MutationQuota {
 
 pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: CreateTopicsRequest = call.owned()?;
+    call.check_results(request.topics.len())?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
     let (forwarded, mut quota) = (call.is_forwarded(), quota(call, STRICT_CREATE_FROM));
     Ok(Outcome::Delayed(Box::pin(async move {
@@ -63,6 +64,7 @@ fn not_created(names: Vec<String>, error: Unavailable) -> CreateTopicsResponse {
 
 pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: DeleteTopicsRequest = call.owned()?;
+    call.check_results(request.topics.len() + request.topic_names.len())?;
     let version = call.version();
     if version < NAMED_OR_BY_ID_FROM {
         request.topics.clear();
@@ -100,6 +102,7 @@ fn not_deleted(named: Vec<(Option<String>, Uuid)>, error: Unavailable) -> Delete
 
 pub(crate) fn create_partitions(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: CreatePartitionsRequest = call.owned()?;
+    call.check_results(request.topics.len())?;
     let mut quota = quota(call, STRICT_CREATE_PARTITIONS_FROM);
     let (controller, to) = (OwnController::of(call), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {

@@ -23,6 +23,7 @@ use ottla_security::authorizer::{Operation, Resource};
 use ottla_transactions::{Producer, Request, Response, TopicPartition, unknown_states};
 
 use crate::coordinator::TransactionFuture;
+use crate::handle::groups::distinct;
 use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
@@ -225,7 +226,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     call.check_response_size(request.transactional_ids.len(), size_of::<TransactionState>())?;
     let services = call.services();
     let mut shards: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-    for id in request.transactional_ids {
+    for id in distinct(request.transactional_ids) {
         shards.entry(services.transaction_partition(&id)).or_default().push(id);
     }
     let futures: Vec<TransactionFuture> = shards
@@ -246,6 +247,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 
 pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListTransactionsRequest = call.owned()?;
+    call.check_short_list(request.state_filters.len(), "state filters")?;
     let pattern = match pattern(request.transactional_id_pattern.as_deref()) {
         Ok(pattern) => pattern,
         Err(error) => {

@@ -10,7 +10,7 @@ use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use ottla_records::ids::NO_SEQUENCE;
 use ottla_transactions::{Producer, Support, TopicPartition};
 
-use crate::handle::offsets::{COORDINATOR_STOPPED, RECORD_BYTES, merge, take_missing};
+use crate::handle::offsets::{COORDINATOR_STOPPED, check_records, merge, take_missing};
 use crate::handle::verification::{Verification, needs_verification};
 use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
@@ -29,7 +29,7 @@ const LOADING_FROM: i16 = 2;
 pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: TxnOffsetCommitRequest = call.owned()?;
     let version = call.version();
-    call.check_response_size(request.topics.iter().map(|topic| topic.partitions.len()).sum(), RECORD_BYTES)?;
+    check_records(call, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len()).sum())?;
     let image = call.services().metadata.image();
     let mut rejected = Vec::new();
     for topic in &mut request.topics {

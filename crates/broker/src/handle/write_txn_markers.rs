@@ -12,6 +12,7 @@ const MARKER_BYTES: usize = 300;
 pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: WriteTxnMarkersRequest = call.owned()?;
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
+    call.check_name_copies(topics.clone().map(|it| (&*it.name, it.partition_indexes.len())))?;
     call.check_response_size(topics.map(|topic| topic.partition_indexes.len()).sum(), MARKER_BYTES)?;
     let (services, to) = (call.services().clone(), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {

@@ -169,6 +169,8 @@ pub(crate) enum CloseReason {
         "received request api key {api:?} of {received} bytes with {count} entries: the response would be too large"
     )]
     ResponseTooLarge { api: ApiKey, received: usize, count: usize },
+    #[error("received request api key {api:?} with more than {limit} {what}; the client must send fewer")]
+    OverLimit { api: ApiKey, limit: usize, what: &'static str },
     #[error("the broker is still starting")]
     Starting,
     /// Does not close the connection: the local controller is not active, and the request can be tried on

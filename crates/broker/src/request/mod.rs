@@ -1,6 +1,7 @@
 //! A request and its context (principal, listener, connection state), as passed to handlers.
 
 pub(crate) mod early;
+mod limits;
 pub(crate) mod memory;
 pub(crate) mod session;
 pub(crate) mod thread;
@@ -34,9 +35,6 @@ use crate::security::opa::OpaRequest;
 use crate::security::principal::{anonymous, java_address, named};
 use crate::services::Services;
 use crate::share::ShareConnection;
-
-/// The memory that a response may use in addition to four times the size of its request.
-const RESPONSE_ALLOWANCE_BYTES: usize = 32 << 20;
 
 /// The client's identity and connection state (Kafka's `RequestContext`). All requests of a connection share
 /// one; each request in an Envelope has its own.
@@ -265,21 +263,6 @@ impl<'a> Call<'a> {
         CloseReason::Body { api: self.head.api, version: self.head.version, error }
     }
 
-    /// Rejects the request if `count` entries of `each` bytes exceed four times its size plus 32 MiB. This
-    /// prevents a small request from forcing a large allocation. One entry for each of the cluster's topics and partitions is
-    /// exempt, because a follower may have to fetch them all.
-    pub(crate) fn check_response_size(&self, count: usize, each: usize) -> Result<(), CloseReason> {
-        let received = self.body.len();
-        let existing = || {
-            let image = self.services().metadata.image();
-            image.topics.len() + image.topics.partition_count()
-        };
-        if is_response_allowed(received, count, each, existing) {
-            return Ok(());
-        }
-        Err(CloseReason::ResponseTooLarge { api: self.head.api, received, count })
-    }
-
     /// Responds immediately with `body`.
     pub(crate) fn reply<M: Message>(&self, body: &M) -> Result<Outcome, CloseReason> {
         self.reply_to().with(body).map(Outcome::Reply)
@@ -376,25 +359,5 @@ impl Outcome {
             Outcome::Delayed(pending) | Outcome::Exclusive(pending) => pending.await,
             Outcome::NoResponse => if_no_response,
         }
-    }
-}
-
-/// The rule of [`Call::check_response_size`]. It calls `existing` only for a request that is otherwise too large.
-fn is_response_allowed(received: usize, count: usize, each: usize, existing: impl FnOnce() -> usize) -> bool {
-    let limit = received.saturating_mul(4).saturating_add(RESPONSE_ALLOWANCE_BYTES);
-    let fits = |count: usize| count.saturating_mul(each) <= limit;
-    fits(count) || fits(count.saturating_sub(existing()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_response_allowed;
-
-    #[test]
-    fn a_request_may_name_every_partition_of_a_large_cluster() {
-        let is_allowed =
-            |count: usize, existing: usize| is_response_allowed(60 * count, count, 1024, || existing);
-        assert!(is_allowed(10_000, 0) && is_allowed(100_000, 100_000) && is_allowed(1_000_000, 1_000_000));
-        assert!(!is_allowed(100_000, 100) && !is_allowed(1_000_000, 100_000));
     }
 }

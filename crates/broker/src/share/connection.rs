@@ -31,6 +31,7 @@ impl ShareConnection {
             owners: Vec::new(),
         });
         if !opened.owners.contains(owner) {
+            manager.retain_with_session(&mut opened.owners);
             opened.owners.push(owner.clone());
         }
         opened.number

@@ -103,6 +103,12 @@ impl SharePartitionManager {
         self.sessions.lock().fetch(owner, epoch, number, added, forgotten)
     }
 
+    /// Removes the members that have no session.
+    pub(super) fn retain_with_session(&self, owners: &mut Vec<SessionOwner>) {
+        let sessions = self.sessions.lock();
+        owners.retain(|owner| sessions.contains(owner));
+    }
+
     /// Returns the topics in the member's session.
     pub(crate) fn session_topics(&self, owner: &SessionOwner) -> HashSet<Uuid> {
         self.sessions.lock().partitions(owner).iter().map(|it| it.topic_id).collect()

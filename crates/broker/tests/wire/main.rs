@@ -15,6 +15,7 @@ mod full_disks;
 mod garbage;
 mod groups;
 mod hostile;
+mod limits;
 mod liveness;
 mod lost_state;
 mod metrics;

@@ -322,7 +322,7 @@ pub(crate) fn decode<R: Request>(bytes: &[u8], version: i16) -> (i32, R::Respons
     let correlation_id = reader.i32().unwrap();
     let mut reader = Reader::new(reader.rest(), version, api.response_header_version(version) == 1);
     reader.skip_tags().unwrap();
-    (correlation_id, R::Response::decode(reader.rest(), version).unwrap())
+    (correlation_id, R::Response::decode_response(&reader.rest().to_vec().into(), version).unwrap())
 }
 
 pub(crate) fn produce(topic: &str, index: i32, acks: i16, batch: Vec<u8>) -> ProduceRequest {

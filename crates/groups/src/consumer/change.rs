@@ -1,6 +1,7 @@
 //! State specific to consumer groups, and their records (types 3 to 8 and 16 of `__consumer_offsets`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_protocol::coordinator_records::consumer_group_current_member_assignment_value::{
     ConsumerGroupCurrentMemberAssignmentValue, TopicPartitions,
@@ -36,7 +37,7 @@ pub struct Consumer {
     /// Whether the log has a partition metadata record, as written by Kafka before 4.1.
     has_old_topics: bool,
     /// The member that owns each partition, including partitions pending revocation.
-    owners: BTreeMap<(Uuid, i32), String>,
+    owners: BTreeMap<(Uuid, i32), Arc<str>>,
     /// Member ids by instance id.
     pub(super) instances: BTreeMap<String, String>,
     /// For members that just received partitions, the number of early heartbeats left. Not persisted.
@@ -57,7 +58,7 @@ pub enum Own {
 impl Consumer {
     /// Returns whether no other member owns the partition.
     pub(super) fn is_free_for(&self, member: &str, topic: Uuid, partition: i32) -> bool {
-        self.owners.get(&(topic, partition)).is_none_or(|owner| owner == member)
+        self.owners.get(&(topic, partition)).is_none_or(|owner| **owner == *member)
     }
 
     /// Returns a member's subscribed topic names, including the matches of its regular expression.
@@ -212,12 +213,13 @@ impl Kind for Consumer {
 
     fn current_changed(&mut self, id: &str, old: Option<&Current>, new: Option<&Current>) {
         for at in old.into_iter().flat_map(held) {
-            if self.owners.get(&at).is_some_and(|owner| owner == id) {
+            if self.owners.get(&at).is_some_and(|owner| **owner == *id) {
                 self.owners.remove(&at);
             }
         }
+        let id: Arc<str> = id.into();
         for at in new.into_iter().flat_map(held) {
-            self.owners.insert(at, id.to_owned());
+            self.owners.insert(at, id.clone());
         }
     }
 

@@ -14,7 +14,7 @@ impl ShareGroup {
     /// retried later.
     pub fn initialized_by(&mut self, known: &[(Uuid, i32)], failed: &[(Uuid, i32)]) -> Step {
         let mut state = self.own.state.clone().unwrap_or_default();
-        for (topic, partition) in known.iter().chain(failed) {
+        for (position, (topic, partition)) in known.iter().chain(failed).enumerate() {
             let Some(initializing) = state.initializing.get_mut(topic) else { continue };
             if !initializing.partitions.remove(partition) {
                 continue;
@@ -23,7 +23,7 @@ impl ShareGroup {
             if initializing.partitions.is_empty() {
                 state.initializing.remove(topic);
             }
-            if known.contains(&(*topic, *partition)) {
+            if position < known.len() {
                 let known = state.initialized.entry(*topic).or_default();
                 known.name = name;
                 known.partitions.insert(*partition);

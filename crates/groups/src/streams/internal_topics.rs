@@ -10,7 +10,7 @@ use ottla_protocol::coordinator_records::streams_group_topology_value::{
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use super::topology::required_topics;
+use super::topology::{required_topics, source_topics};
 use crate::modern::{RequestError, Topics, reject};
 
 /// Status codes for topics that do not match the topology.
@@ -19,6 +19,8 @@ const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 /// The maximum number of topic names in a status message.
 const NAMED: usize = 3;
+/// The partitions that all subtopologies may read together. Each can become a task, which the coordinator keeps in memory.
+const MAX_INPUT_PARTITIONS: i64 = 200_000;
 
 /// A topology resolved against the cluster's topics (Kafka's `ConfiguredTopology`).
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -90,6 +92,12 @@ impl<'a> Plan<'a> {
                 self.copartition(part, group)?;
             }
         }
+        let inputs = source_topics(topology).filter_map(|(_, topic)| self.partitions(topic));
+        if inputs.map(|count| i64::from(count.max(0))).sum::<i64>() > MAX_INPUT_PARTITIONS {
+            return invalid(&format!(
+                "The subtopologies read more than {MAX_INPUT_PARTITIONS} partitions. Split the application."
+            ));
+        }
         let mut tasks = BTreeMap::new();
         for part in self.parts.clone() {
             let between = part.repartition_source_topics.iter().map(|topic| &topic.name);
@@ -120,10 +128,12 @@ impl<'a> Plan<'a> {
         let read = self.parts.iter().flat_map(|part| &part.repartition_source_topics);
         let fixed = read.clone().filter(|topic| topic.partitions != 0);
         self.decided = fixed.map(|topic| (&*topic.name, topic.partitions)).collect();
+        let mut sinks: Vec<&'a [String]> =
+            self.parts.iter().map(|part| &part.repartition_sink_topics[..]).collect();
         // First use subtopologies whose sources all have a known size. For cycles, then use the sources that
         // are known.
         for takes_some in [false, true] {
-            while let Some((topic, count)) = self.next_size(takes_some) {
+            while let Some((topic, count)) = self.next_size(&mut sinks, takes_some) {
                 self.decided.insert(topic, count);
             }
         }
@@ -138,9 +148,13 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    fn next_size(&self, takes_some: bool) -> Option<(&'a str, i32)> {
-        self.parts.iter().find_map(|part| {
-            let topic = part.repartition_sink_topics.iter().find(|it| !self.decided.contains_key(&***it))?;
+    /// `sinks` has the rest of each subtopology's repartition sink topics. Those with a size are dropped from its front.
+    fn next_size(&self, sinks: &mut [&'a [String]], takes_some: bool) -> Option<(&'a str, i32)> {
+        self.parts.iter().zip(sinks).find_map(|(part, rest)| {
+            let all: &'a [String] = rest;
+            let sized = all.iter().take_while(|it| self.decided.contains_key(it.as_str())).count();
+            *rest = &all[sized..];
+            let topic = all.get(sized)?;
             let between =
                 part.repartition_source_topics.iter().map(|it| self.decided.get(&*it.name).copied());
             let sources = part.source_topics.iter().map(|it| Some(self.topics.topic(it)?.partitions));

@@ -1,5 +1,7 @@
 //! Authorization of OffsetCommit, OffsetFetch and OffsetDelete.
 
+use std::collections::{HashMap, HashSet};
+
 use ottla_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -75,7 +77,7 @@ pub(super) fn fetch_offsets(
         return fetch_one_groups_offsets(request, access, context, can_describe_group(&request.group_id));
     }
     let mut denied = Vec::new();
-    let mut denied_topics: Vec<(String, Vec<OffsetFetchResponseTopics>)> = Vec::new();
+    let mut denied_topics: HashMap<String, Vec<OffsetFetchResponseTopics>> = HashMap::new();
     request.groups.retain_mut(|group| {
         if !can_describe_group(&group.group_id) {
             let group_id = std::mem::take(&mut group.group_id);
@@ -114,12 +116,12 @@ pub(super) fn fetch_offsets(
             })
             .collect();
         if !topics.is_empty() {
-            denied_topics.push((group.group_id.clone(), topics));
+            denied_topics.entry(group.group_id.clone()).or_default().extend(topics);
         }
         true
     });
     // A request for all topics gets only those that the client may describe.
-    let wants_all_topics: Vec<String> = request
+    let wants_all_topics: HashSet<String> = request
         .groups
         .iter()
         .filter(|group| group.topics.is_none())
@@ -143,7 +145,7 @@ pub(super) fn fetch_offsets(
                         })
                     });
                 }
-                if let Some((_, topics)) = denied_topics.iter_mut().find(|(id, _)| *id == group.group_id) {
+                if let Some(topics) = denied_topics.get_mut(&group.group_id) {
                     group.topics.append(topics);
                 }
             }

@@ -1,5 +1,7 @@
 //! Authorization of share group fetches, acknowledgements, offsets and share coordinator state (KIP-932).
 
+use std::collections::HashMap;
+
 use ottla_protocol::messages::*;
 
 use super::{
@@ -74,7 +76,7 @@ pub(super) fn describe_offsets(
     };
     let can_describe = |topic: &str| access.authorize(Operation::Describe, Resource::Topic(topic));
     let mut denied: Vec<Group> = Vec::new();
-    let mut denied_topics: Vec<(String, Vec<Topic>)> = Vec::new();
+    let mut denied_topics: HashMap<String, Vec<Topic>> = HashMap::new();
     request.groups.retain_mut(|group| {
         let group_id = group.group_id.clone();
         if !access.authorize(Operation::Describe, Resource::Group(&group_id)) {
@@ -101,7 +103,7 @@ pub(super) fn describe_offsets(
         });
         let topics: Vec<Topic> = topics.collect();
         if !topics.is_empty() {
-            denied_topics.push((group_id, topics));
+            denied_topics.entry(group_id).or_default().extend(topics);
         }
         true
     });
@@ -113,7 +115,7 @@ pub(super) fn describe_offsets(
             group.topics.retain(|topic| {
                 access.authorize_silently(Operation::Describe, Resource::Topic(&topic.topic_name))
             });
-            if let Some((_, topics)) = denied_topics.iter_mut().find(|(id, _)| *id == group.group_id) {
+            if let Some(topics) = denied_topics.get_mut(&group.group_id) {
                 group.topics.append(topics);
             }
         }

@@ -61,6 +61,8 @@ impl ResourceChange {
 
 pub(crate) fn alter_incremental(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: IncrementalAlterConfigsRequest = call.owned()?;
+    call.check_results(request.resources.len())?;
+    call.check_name_copies(request.resources.iter().map(|it| (&*it.resource_name, it.configs.len())))?;
     let wanted: Vec<ResourceChange> = request
         .resources
         .iter()
@@ -108,6 +110,8 @@ pub(crate) fn alter_incremental(call: &Call<'_>) -> Result<Outcome, CloseReason>
 
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: AlterConfigsRequest = call.owned()?;
+    call.check_results(request.resources.len())?;
+    call.check_name_copies(request.resources.iter().map(|it| (&*it.resource_name, it.configs.len())))?;
     let wanted: Vec<ResourceChange> = request
         .resources
         .iter()

@@ -1,5 +1,7 @@
 //! DescribeConfigs (key 32) and ListConfigResources (key 74).
 
+use std::collections::HashSet;
+
 use ottla_config::describe::{ConfigEntry, OPS_LISTENER, describe_client_metrics};
 use ottla_config::{BrokerConfigs, Resource};
 use ottla_metadata::image::ConfigResource;
@@ -20,12 +22,22 @@ use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
+/// The memory for the configurations in a response, besides those of each topic once. It suffices for 10,000 groups.
+const MAX_DESCRIBED_BYTES: usize = 128 << 20;
+const MAX_BROKERS: usize = 1_000;
+
 /// Kafka's default message for INVALID_REQUEST.
 const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or \
                                the message was sent to an incompatible broker. See the broker logs for more details.";
 
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeConfigsRequest = call.owned()?;
+    call.check_results(request.resources.len())?;
+    // A broker has hundreds of keys, and all are described before the requested ones are selected.
+    let of_brokers = request.resources.iter().filter(|it| {
+        matches!(Resource::of_wire(it.resource_type), Some(Resource::Broker | Resource::BrokerLogger))
+    });
+    call.check_limit(of_brokers.count(), MAX_BROKERS, "broker resources")?;
     let services = call.services();
     let image = services.metadata.image();
     let configs = services.config.levels();
@@ -36,20 +48,43 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         synonyms: request.include_synonyms,
         documentation: call.version() >= 3 && request.include_documentation,
     };
-    let requested: Vec<bool> = request.resources.iter().map(in_flight::is_requested).collect();
-    let report = node_report::requested(&request.resources);
-    let mut results = describer.describe_all(request.resources);
-    if let Some((at, parts)) = report
-        && let Some(result) = results.get_mut(at).filter(|result| result.error_code == 0)
-    {
-        result.configs.extend(parts.into_iter().flat_map(|part| node_report::config_entries(call, part)));
+    if request.resources.iter().any(|resource| Resource::of_wire(resource.resource_type).is_none()) {
+        let results = request.resources.into_iter().map(|it| result(it, Err(invalid(INVALID_REQUEST))));
+        return call.reply(&DescribeConfigsResponse { results: results.collect(), ..Default::default() });
     }
-    for (result, _) in
-        results.iter_mut().zip(requested).filter(|(result, requested)| *requested && result.error_code == 0)
-    {
-        result.configs.extend(in_flight::config_entries(call, &result.resource_name));
+    let mut report = node_report::requested(&request.resources);
+    let (mut results, mut topics, mut bytes) = (Vec::new(), HashSet::new(), 0);
+    for (at, resource) in request.resources.into_iter().enumerate() {
+        let has_in_flight = in_flight::is_requested(&resource);
+        let mut result = describer.describe_one(resource);
+        if result.error_code == 0 {
+            if has_in_flight {
+                result.configs.extend(in_flight::config_entries(call, &result.resource_name));
+            }
+            if result.resource_type != Resource::Topic.wire() || !topics.insert(result.resource_name.clone())
+            {
+                bytes += result.configs.iter().map(size_in_memory).sum::<usize>();
+                call.check_limit(bytes, MAX_DESCRIBED_BYTES, "bytes of requested configurations")?;
+            }
+            if let Some((_, parts)) = report.take_if(|(position, _)| *position == at) {
+                result
+                    .configs
+                    .extend(parts.into_iter().flat_map(|part| node_report::config_entries(call, part)));
+            }
+        }
+        results.push(result);
     }
     call.reply(&DescribeConfigsResponse { results, ..Default::default() })
+}
+
+fn size_in_memory(entry: &DescribeConfigsResourceResult) -> usize {
+    let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+    let synonyms = entry.synonyms.iter().map(|it| size_of_val(it) + it.name.len() + length(&it.value));
+    size_of_val(entry)
+        + entry.name.len()
+        + length(&entry.value)
+        + length(&entry.documentation)
+        + synonyms.sum::<usize>()
 }
 
 /// The state and options used to answer one request.
@@ -62,16 +97,9 @@ struct Describer<'a> {
 }
 
 impl Describer<'_> {
-    fn describe_all(&self, resources: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResult> {
-        if resources.iter().any(|resource| Resource::of_wire(resource.resource_type).is_none()) {
-            let rejection = invalid(INVALID_REQUEST);
-            return resources.into_iter().map(|resource| result(resource, Err(rejection.clone()))).collect();
-        }
-        let one = |resource: DescribeConfigsResource| {
-            let configs = self.describe(&resource).map(|configs| self.select(&resource, configs));
-            result(resource, configs)
-        };
-        resources.into_iter().map(one).collect()
+    fn describe_one(&self, resource: DescribeConfigsResource) -> DescribeConfigsResult {
+        let configs = self.describe(&resource).map(|configs| self.select(&resource, configs));
+        result(resource, configs)
     }
 
     fn describe(&self, resource: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, ApiError> {
@@ -275,7 +303,7 @@ mod tests {
         let configs = configs(&image);
         let describer =
             Describer { image: &image, configs: &configs, node_id: 1, synonyms: true, documentation: true };
-        describer.describe_all(vec![resource]).remove(0)
+        describer.describe_one(resource)
     }
 
     #[test]

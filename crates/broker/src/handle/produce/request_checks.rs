@@ -1,12 +1,13 @@
 //! Checks on a Produce request as a whole, made before anything is appended.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ProduceRequestView;
 use ottla_protocol::messages::produce_request::TopicProduceDataView;
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use ottla_records::BatchHeader;
+use uuid::Uuid;
 
 use super::partition;
 use crate::handle::duplicate_filter::DuplicateFilter;
@@ -60,9 +61,9 @@ pub(super) fn error_responses(
     text: Option<&str>,
 ) -> Vec<TopicProduceResponse> {
     let overridden = overridden(request).unwrap_or_default();
-    let mut responses = Vec::new();
+    let (mut responses, mut indexes) = (Vec::new(), TopicIndexes::new());
     for (at, topic) in request.topic_data.iter().enumerate() {
-        let place = topic_index(&mut responses, &topic);
+        let place = topic_index(&mut indexes, &mut responses, &topic);
         for (index_at, data) in topic.partition_data.iter().enumerate() {
             if !overridden.contains(&(at, index_at)) {
                 responses[place].partition_responses.push(PartitionProduceResponse {
@@ -78,13 +79,16 @@ pub(super) fn error_responses(
     responses
 }
 
+/// The index of each topic's response, by its name and ID.
+pub(super) type TopicIndexes<'a> = BTreeMap<(&'a str, Uuid), usize>;
+
 /// Returns the index of the topic's response, adding one if needed.
-pub(super) fn topic_index(
+pub(super) fn topic_index<'a>(
+    indexes: &mut TopicIndexes<'a>,
     responses: &mut Vec<TopicProduceResponse>,
-    topic: &TopicProduceDataView<'_>,
+    topic: &TopicProduceDataView<'a>,
 ) -> usize {
-    let known = responses.iter().position(|r| r.topic_id == topic.topic_id && r.name == topic.name);
-    known.unwrap_or_else(|| push_topic(responses, topic))
+    *indexes.entry((topic.name, topic.topic_id)).or_insert_with(|| push_topic(responses, topic))
 }
 
 /// Like [`topic_index`], for a topic that is known to appear only once.
