@@ -5,7 +5,7 @@ use ottla_protocol::messages::*;
 use ottla_protocol::wire::Request;
 
 use crate::offsets::{commit, committed, find_group, moment};
-use crate::support::{BROKER, Server, TOPIC, code, produce};
+use crate::support::{BROKER, Server, TOPIC, code, produce, wait_until};
 
 const WITH_ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true";
 
@@ -194,10 +194,21 @@ fn the_last_commit_of_a_repeated_partition_wins() {
 #[test]
 fn configurations_are_not_described_without_end() {
     let server = Server::start();
-    server.topic("t", 1, &[("leader.replication.throttled.replicas", &vec!["0:1"; 7_000].join(","))]);
-    for (kind, name) in [(BROKER, "1"), (TOPIC, "t")] {
-        limited(&server, 4, [10, 10_000], |it: &mut DescribeConfigsRequest, n| {
-            (it.include_synonyms, it.include_documentation) = (true, true);
+    // A client metrics subscription has few keys, so it reaches the limit with little work.
+    const CLIENT_METRICS: i8 = 16;
+    let mut client = server.client();
+    client.set_configs(CLIENT_METRICS, "s", &[("metrics", &"m".repeat(30_000))]);
+    let resources = one!(describe_configs_request::DescribeConfigsResource {
+        resource_type: CLIENT_METRICS,
+        resource_name: "s".into()
+    });
+    let describe = DescribeConfigsRequest { resources, ..Default::default() };
+    wait_until("the subscription is published", || {
+        client.send(4, &describe);
+        client.receive_bytes().len() > 30_000
+    });
+    for (kind, name, count) in [(BROKER, "1", 1_001), (CLIENT_METRICS, "s", 5_000)] {
+        limited(&server, 4, [10, count], |it: &mut DescribeConfigsRequest, n| {
             it.resources = many(n, |it: &mut describe_configs_request::DescribeConfigsResource| {
                 (it.resource_type, it.resource_name) = (kind, name.into());
             });

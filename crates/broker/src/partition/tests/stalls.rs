@@ -18,6 +18,10 @@ fn records() -> Vec<u8> {
 }
 
 fn try_append(partition: &Arc<Partition>) -> Result<Option<i64>, AppendRejection> {
+    // On a busy machine, the previous write can have made the directory slow, and then every append is queued.
+    while partition.io().activity.is_slow() {
+        std::thread::sleep(Duration::from_millis(10));
+    }
     let appended =
         partition.try_append_produced(&records(), 1, 1, &mut CompressionBuffers::default(), None)?;
     Ok(appended.map(|appended| appended.base_offset))
