@@ -71,9 +71,10 @@ type Position = (usize, usize);
 
 pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ProduceRequestView<'_> = call.view()?;
-    let count = request.topic_data.iter().map(|topic| 1 + topic.partition_data.len()).sum();
+    let mut count = 0;
+    let topics = request.topic_data.iter().map(|it| (it.name, it.partition_data.len()));
+    call.check_name_copies(topics.inspect(|(_, partitions)| count += 1 + partitions))?;
     call.check_response_size(count, size_of::<PartitionProduceResponse>() + size_of::<DelayedProduce>())?;
-    call.check_name_copies(request.topic_data.iter().map(|it| (it.name, it.partition_data.len())))?;
     if import::is_import(call, &request) {
         return import::handle(call, &request);
     }
