@@ -5,7 +5,7 @@ use ottla_protocol::messages::*;
 use ottla_protocol::wire::Request;
 
 use crate::offsets::{commit, committed, find_group, moment};
-use crate::support::{BROKER, Server, TOPIC, code, produce, wait_until};
+use crate::support::{BROKER, Server, TEST_TIMEOUT, TOPIC, code, produce};
 
 const WITH_ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true";
 
@@ -31,6 +31,8 @@ fn defaults<T: Clone + Default>(count: usize) -> Vec<T> {
 fn limited<V, R: Request>(server: &Server, version: i16, [below, above]: [V; 2], set: impl Fn(&mut R, V)) {
     for (value, is_closed) in [(below, false), (above, true)] {
         let (mut client, mut request) = (server.client(), R::default());
+        // A request near a limit takes seconds in an unoptimised build.
+        client.stream.set_read_timeout(Some(5 * TEST_TIMEOUT)).unwrap();
         set(&mut request, value);
         client.send(version, &request);
         assert_eq!(client.is_closed(), is_closed, "{}", R::NAME);
@@ -193,27 +195,40 @@ fn the_last_commit_of_a_repeated_partition_wins() {
 
 #[test]
 fn configurations_are_not_described_without_end() {
-    let server = Server::start();
-    // A client metrics subscription has few keys, so it reaches the limit with little work.
-    const CLIENT_METRICS: i8 = 16;
-    let mut client = server.client();
-    client.set_configs(CLIENT_METRICS, "s", &[("metrics", &"m".repeat(30_000))]);
-    let resources = one!(describe_configs_request::DescribeConfigsResource {
-        resource_type: CLIENT_METRICS,
-        resource_name: "s".into()
-    });
-    let describe = DescribeConfigsRequest { resources, ..Default::default() };
-    wait_until("the subscription is published", || {
-        client.send(4, &describe);
-        client.receive_bytes().len() > 30_000
-    });
-    for (kind, name, count) in [(BROKER, "1", 1_001), (CLIENT_METRICS, "s", 5_000)] {
-        limited(&server, 4, [10, count], |it: &mut DescribeConfigsRequest, n| {
-            it.resources = many(n, |it: &mut describe_configs_request::DescribeConfigsResource| {
-                (it.resource_type, it.resource_name) = (kind, name.into());
+    const GROUP: i8 = 32;
+    let server = Server::start().with_topic("t", 1);
+    for (kind, counts) in [(BROKER, [1_000, 1_001]), (TOPIC, [101, 102]), (GROUP, [10, 60_000])] {
+        limited(&server, 4, counts, |it: &mut DescribeConfigsRequest, count: i32| {
+            let resources = (0..count).flat_map(|n| {
+                one!(describe_configs_request::DescribeConfigsResource {
+                    resource_type: kind,
+                    resource_name: if kind == TOPIC { "t".into() } else { n.to_string() }
+                })
             });
+            (it.resources, it.include_synonyms, it.include_documentation) = (resources.collect(), true, true);
         });
     }
+}
+
+#[test]
+fn an_appended_value_is_measured_in_bytes() {
+    const APPEND: i8 = 2;
+    let server = Server::start().with_topic("t", 1);
+    // The value fits into the request, but not into a record together with the default.
+    let configs = one!(incremental_alter_configs_request::AlterableConfig {
+        name: "cleanup.policy".into(),
+        config_operation: APPEND,
+        value: Some("가".repeat(10_922))
+    });
+    let resources = one!(incremental_alter_configs_request::AlterConfigsResource {
+        resource_type: TOPIC,
+        resource_name: "t".into(),
+        configs: configs
+    });
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let result = server.client().call(1, &request).responses.remove(0);
+    assert_eq!(result.error_code, code(ErrorCode::InvalidConfig));
+    assert!(result.error_message.unwrap().contains("exceeds the maximum value size"));
 }
 
 #[test]

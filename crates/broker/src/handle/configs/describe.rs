@@ -22,9 +22,11 @@ use crate::metadata::topic_names;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-/// The memory for the configurations in a response, besides those of each topic once. It suffices for 10,000 groups.
+/// The memory for the configurations in a response, besides those of topics. It suffices for 10,000 groups.
 const MAX_DESCRIBED_BYTES: usize = 128 << 20;
 const MAX_BROKERS: usize = 1_000;
+/// Each repetition of a resource reads its stored values again, whichever keys it selects.
+const MAX_REPEATED: usize = 100;
 
 /// Kafka's default message for INVALID_REQUEST.
 const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or \
@@ -38,6 +40,9 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         matches!(Resource::of_wire(it.resource_type), Some(Resource::Broker | Resource::BrokerLogger))
     });
     call.check_limit(of_brokers.count(), MAX_BROKERS, "broker resources")?;
+    let distinct: HashSet<(i8, &str)> =
+        request.resources.iter().map(|it| (it.resource_type, it.resource_name.as_str())).collect();
+    call.check_limit(request.resources.len() - distinct.len(), MAX_REPEATED, "repeated resources")?;
     let services = call.services();
     let image = services.metadata.image();
     let configs = services.config.levels();
@@ -53,7 +58,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         return call.reply(&DescribeConfigsResponse { results: results.collect(), ..Default::default() });
     }
     let mut report = node_report::requested(&request.resources);
-    let (mut results, mut topics, mut bytes) = (Vec::new(), HashSet::new(), 0);
+    let (mut results, mut bytes) = (Vec::new(), 0);
     for (at, resource) in request.resources.into_iter().enumerate() {
         let has_in_flight = in_flight::is_requested(&resource);
         let mut result = describer.describe_one(resource);
@@ -61,8 +66,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             if has_in_flight {
                 result.configs.extend(in_flight::config_entries(call, &result.resource_name));
             }
-            if result.resource_type != Resource::Topic.wire() || !topics.insert(result.resource_name.clone())
-            {
+            if result.resource_type != Resource::Topic.wire() {
                 bytes += result.configs.iter().map(size_in_memory).sum::<usize>();
                 call.check_limit(bytes, MAX_DESCRIBED_BYTES, "bytes of requested configurations")?;
             }
