@@ -7,7 +7,6 @@ use ottla_protocol::messages::describe_quorum_response::{
 use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use ottla_raft::message::{DescribeResponse, ReplicaInfo};
 use ottla_raft::{Request, Response};
-use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::metadata::topic_names::METADATA;
@@ -31,14 +30,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             ..Default::default()
         });
     }
-    let (sender, receiver) = oneshot::channel();
-    let quorum = call.services().controller().quorum();
-    // The client may have disconnected.
-    quorum.request(&call.context.listener_name, Request::DescribeQuorum, move |response| {
-        _ = sender.send(response)
-    });
-    let (to, version) = (call.reply_to(), call.version());
-    Ok(Outcome::Delayed(Box::pin(async move { to.with(&body(receiver.await.ok(), version)) })))
+    super::raft_rpc::submit(call, Request::DescribeQuorum, body)
 }
 
 fn is_metadata_partition(request: &DescribeQuorumRequest) -> bool {
@@ -66,18 +58,13 @@ fn failed(partition_index: i32, error_code: i16) -> PartitionData {
     PartitionData { partition_index, error_code, ..Default::default() }
 }
 
-fn body(response: Option<Response>, version: i16) -> DescribeQuorumResponse {
+fn body(response: Response, version: i16) -> DescribeQuorumResponse {
     match response {
-        Some(Response::DescribeQuorum(report)) => to_response(&report, version),
-        Some(Response::Refused(fault)) => {
-            DescribeQuorumResponse { error_code: fault.code(), ..Default::default() }
+        Response::DescribeQuorum(report) => to_response(&report, version),
+        Response::Refused(fault) => DescribeQuorumResponse { error_code: fault.code(), ..Default::default() },
+        _ => {
+            DescribeQuorumResponse { error_code: ErrorCode::UnknownServerError.code(), ..Default::default() }
         }
-        // The quorum has stopped.
-        _ => DescribeQuorumResponse {
-            error_code: ErrorCode::UnknownServerError.code(),
-            error_message: Some("The metadata quorum has stopped.".to_owned()),
-            ..Default::default()
-        },
     }
 }
 
@@ -163,7 +150,7 @@ mod tests {
             observers: Vec::new(),
             now: 7,
         };
-        let response = body(Some(Response::DescribeQuorum(report.clone())), 2);
+        let response = body(Response::DescribeQuorum(report.clone()), 2);
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id, partition.leader_epoch, partition.high_watermark), (1, 4, 99));
         let voter = &partition.current_voters[0];
@@ -173,11 +160,10 @@ mod tests {
         );
         assert_eq!((response.nodes[0].node_id, response.nodes[0].listeners[0].port), (1, 9093));
         for version in 0..=2 {
-            let response = body(Some(Response::DescribeQuorum(report.clone())), version);
+            let response = body(Response::DescribeQuorum(report.clone()), version);
             assert!(response.to_vec(version).is_ok(), "version {version}");
         }
         let lost = DescribeResponse { error: Fault::NotLeaderOrFollower, voters: Vec::new(), ..report };
-        assert_eq!(body(Some(Response::DescribeQuorum(lost)), 2).topics[0].partitions[0].error_code, 6);
-        assert_eq!(body(None, 2).error_code, -1);
+        assert_eq!(body(Response::DescribeQuorum(lost), 2).topics[0].partitions[0].error_code, 6);
     }
 }

@@ -173,8 +173,8 @@ pub(crate) enum CloseReason {
     OverLimit { api: ApiKey, limit: usize, what: &'static str },
     #[error("the broker is still starting")]
     Starting,
-    /// Does not close the connection: the local controller is not active, and the request can be tried on
-    /// another one.
+    /// The local controller is not active. A request that can be forwarded is tried on another one, and its
+    /// connection stays open.
     #[error("{0}")]
     ControllerUnavailable(Unavailable),
     #[error("failed to read a log segment: {0}")]

@@ -41,12 +41,10 @@ pub(crate) fn remove_voter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 }
 
 /// Returns the error code and message of a voter change.
-fn changed(response: Option<Response>) -> (i16, Option<String>) {
+fn changed(response: Response) -> (i16, Option<String>) {
     match response {
-        Some(Response::AddVoter(change) | Response::RemoveVoter(change)) => {
-            (change.error.code(), change.message)
-        }
-        Some(Response::Refused(fault)) => (fault.code(), None),
+        Response::AddVoter(change) | Response::RemoveVoter(change) => (change.error.code(), change.message),
+        Response::Refused(fault) => (fault.code(), None),
         _ => (ErrorCode::UnknownServerError.code(), None),
     }
 }
@@ -70,10 +68,10 @@ pub(crate) fn update_voter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     super::submit(call, request, |response, _| updated(response))
 }
 
-fn updated(response: Option<Response>) -> UpdateRaftVoterResponse {
+fn updated(response: Response) -> UpdateRaftVoterResponse {
     let failed = |error_code| UpdateRaftVoterResponse { error_code, ..Default::default() };
     match response {
-        Some(Response::UpdateVoter(update)) => {
+        Response::UpdateVoter(update) => {
             let at = update.leader.at.unwrap_or_else(|| HostPort::new("", 0));
             UpdateRaftVoterResponse {
                 current_leader: CurrentLeader {
@@ -85,7 +83,7 @@ fn updated(response: Option<Response>) -> UpdateRaftVoterResponse {
                 ..failed(update.error.code())
             }
         }
-        Some(Response::Refused(fault)) => failed(fault.code()),
+        Response::Refused(fault) => failed(fault.code()),
         _ => failed(ErrorCode::UnknownServerError.code()),
     }
 }
@@ -99,22 +97,19 @@ mod tests {
     #[test]
     fn error_codes_and_messages_are_preserved() {
         let change = ChangeResponse { error: Fault::DuplicateVoter, message: Some("there is one".into()) };
-        assert_eq!(changed(Some(Response::AddVoter(change))), (126, Some("there is one".into())));
-        assert_eq!(changed(Some(Response::Refused(Fault::InconsistentClusterId))), (104, None));
-        assert_eq!(changed(None), (-1, None));
+        assert_eq!(changed(Response::AddVoter(change)), (126, Some("there is one".into())));
+        assert_eq!(changed(Response::Refused(Fault::InconsistentClusterId)), (104, None));
     }
 
     #[test]
     fn updates_name_the_leader() {
         let at = Some(HostPort::new("h", 9));
         let leader = Leader { id: Some(3), epoch: 8, at };
-        let response =
-            updated(Some(Response::UpdateVoter(UpdateVoterResponse { error: Fault::None, leader })));
+        let response = updated(Response::UpdateVoter(UpdateVoterResponse { error: Fault::None, leader }));
         let actual = response.current_leader;
         assert_eq!(
             (actual.leader_id, actual.leader_epoch, actual.host.as_str(), actual.port),
             (3, 8, "h", 9)
         );
-        assert_eq!(updated(None).error_code, -1);
     }
 }

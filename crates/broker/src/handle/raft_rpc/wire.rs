@@ -29,9 +29,9 @@ fn only<T>(list: Vec<T>, is_metadata: impl FnOnce(&T) -> bool) -> Option<T> {
 }
 
 /// Returns the top-level error code for a response without partitions.
-fn top_level(response: &Option<Response>) -> i16 {
+fn top_level(response: &Response) -> i16 {
     match response {
-        Some(Response::Refused(fault)) => fault.code(),
+        Response::Refused(fault) => fault.code(),
         _ => ErrorCode::UnknownServerError.code(),
     }
 }
@@ -64,8 +64,8 @@ pub(crate) fn vote(request: VoteRequest) -> Option<message::VoteRequest> {
     })
 }
 
-pub(crate) fn to_vote_response(response: Option<Response>, version: i16) -> VoteResponse {
-    let Some(Response::Vote(vote)) = response else {
+pub(crate) fn to_vote_response(response: Response, version: i16) -> VoteResponse {
+    let Response::Vote(vote) = response else {
         return VoteResponse { error_code: top_level(&response), ..Default::default() };
     };
     let partition = vote_out::PartitionData {
@@ -102,8 +102,8 @@ pub(crate) fn begin_epoch(request: BeginQuorumEpochRequest) -> Option<message::B
     })
 }
 
-pub(crate) fn to_begin_epoch_response(response: Option<Response>, version: i16) -> BeginQuorumEpochResponse {
-    let Some(Response::BeginQuorumEpoch(epoch)) = response else {
+pub(crate) fn to_begin_epoch_response(response: Response, version: i16) -> BeginQuorumEpochResponse {
+    let Response::BeginQuorumEpoch(epoch) = response else {
         return BeginQuorumEpochResponse { error_code: top_level(&response), ..Default::default() };
     };
     let partition = begin_out::PartitionData {
@@ -145,8 +145,8 @@ pub(crate) fn end_epoch(request: EndQuorumEpochRequest, version: i16) -> Option<
     })
 }
 
-pub(crate) fn to_end_epoch_response(response: Option<Response>, version: i16) -> EndQuorumEpochResponse {
-    let Some(Response::EndQuorumEpoch(epoch)) = response else {
+pub(crate) fn to_end_epoch_response(response: Response, version: i16) -> EndQuorumEpochResponse {
+    let Response::EndQuorumEpoch(epoch) = response else {
         return EndQuorumEpochResponse { error_code: top_level(&response), ..Default::default() };
     };
     let partition = end_out::PartitionData {

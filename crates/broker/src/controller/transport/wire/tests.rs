@@ -50,7 +50,7 @@ fn votes_go_round() {
             leader: leader_at(version >= 1),
             granted: true,
         });
-        let decoded = through(&handlers::to_vote_response(Some(response.clone()), version), version);
+        let decoded = through(&handlers::to_vote_response(response.clone(), version), version);
         assert_eq!(voted(decoded), Some(response), "version {version}");
     }
     let pre_vote = message::VoteRequest {
@@ -94,12 +94,12 @@ fn epochs_begin_and_end_on_both_sides() {
         let epoch = message::EpochResponse { error: Fault::FencedLeaderEpoch, leader: leader_at(whole) };
         let begun = Response::BeginQuorumEpoch(epoch.clone());
         assert_eq!(
-            began(through(&handlers::to_begin_epoch_response(Some(begun.clone()), version), version)),
+            began(through(&handlers::to_begin_epoch_response(begun.clone(), version), version)),
             Some(begun)
         );
         let over = Response::EndQuorumEpoch(epoch);
         assert_eq!(
-            ended(through(&handlers::to_end_epoch_response(Some(over.clone()), version), version)),
+            ended(through(&handlers::to_end_epoch_response(over.clone(), version), version)),
             Some(over)
         );
     }
@@ -138,7 +138,7 @@ fn fetches_go_round() {
             plain,
         ] {
             let response = Response::Fetch(response);
-            let decoded = through(&handlers::to_fetch_response(Some(response.clone()), version), version);
+            let decoded = through(&handlers::to_fetch_response(response.clone(), version), version);
             assert_eq!(fetched(decoded), Some(response), "version {version}");
         }
     }
@@ -165,8 +165,7 @@ fn snapshots_go_round() {
             position: 1000,
             bytes: Bytes::from(vec![9; 700]),
         });
-        let decoded =
-            through(&handlers::to_fetch_snapshot_response(Some(response.clone()), version), version);
+        let decoded = through(&handlers::to_fetch_snapshot_response(response.clone(), version), version);
         assert_eq!(fetched_snapshot(decoded), Some(response));
     }
 }

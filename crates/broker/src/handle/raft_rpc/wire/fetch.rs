@@ -33,8 +33,8 @@ pub(crate) fn fetch(request: FetchRequest, version: i16) -> Option<message::Fetc
     })
 }
 
-pub(crate) fn to_fetch_response(response: Option<Response>, version: i16) -> FetchResponse {
-    let Some(Response::Fetch(fetch)) = response else {
+pub(crate) fn to_fetch_response(response: Response, version: i16) -> FetchResponse {
+    let Response::Fetch(fetch) = response else {
         return FetchResponse { error_code: top_level(&response), ..Default::default() };
     };
     let mut partition = fetch_out::PartitionData {

@@ -51,8 +51,8 @@ fn unknown_snapshots(request: FetchSnapshotRequest) -> FetchSnapshotResponse {
     FetchSnapshotResponse { topics: topics.collect(), ..Default::default() }
 }
 
-pub(crate) fn to_fetch_snapshot_response(response: Option<Response>, version: i16) -> FetchSnapshotResponse {
-    let Some(Response::FetchSnapshot(fetch)) = response else {
+pub(crate) fn to_fetch_snapshot_response(response: Response, version: i16) -> FetchSnapshotResponse {
+    let Response::FetchSnapshot(fetch) = response else {
         return FetchSnapshotResponse { error_code: top_level(&response), ..Default::default() };
     };
     let id_of = fetch.snapshot.map_or_else(snapshot_out::SnapshotId::default, |id| {

@@ -25,10 +25,10 @@ fn fits<M: Message>(response: impl Fn(i16) -> M, from: i16) {
 #[test]
 fn responses_encode_in_every_version() {
     let vote = || message::VoteResponse { error: Fault::None, leader: leader(), granted: true };
-    fits(|version| to_vote_response(Some(Response::Vote(vote())), version), 0);
+    fits(|version| to_vote_response(Response::Vote(vote()), version), 0);
     let epoch = || message::EpochResponse { error: Fault::FencedLeaderEpoch, leader: leader() };
-    fits(|version| to_begin_epoch_response(Some(Response::BeginQuorumEpoch(epoch())), version), 0);
-    fits(|version| to_end_epoch_response(Some(Response::EndQuorumEpoch(epoch())), version), 0);
+    fits(|version| to_begin_epoch_response(Response::BeginQuorumEpoch(epoch()), version), 0);
+    fits(|version| to_end_epoch_response(Response::EndQuorumEpoch(epoch()), version), 0);
     let fetch = || message::FetchResponse {
         error: Fault::None,
         leader: leader(),
@@ -39,7 +39,7 @@ fn responses_encode_in_every_version() {
         records: Bytes::from_static(b"batch"),
         batches: Vec::new(),
     };
-    fits(|version| to_fetch_response(Some(Response::Fetch(fetch())), version), 12);
+    fits(|version| to_fetch_response(Response::Fetch(fetch()), version), 12);
     let snapshot = || message::FetchSnapshotResponse {
         error: Fault::None,
         leader: leader(),
@@ -48,13 +48,12 @@ fn responses_encode_in_every_version() {
         position: 5,
         bytes: Bytes::from_static(b"bytes"),
     };
-    fits(|version| to_fetch_snapshot_response(Some(Response::FetchSnapshot(snapshot())), version), 0);
-    let actual = to_fetch_response(Some(Response::Fetch(fetch())), 17);
+    fits(|version| to_fetch_snapshot_response(Response::FetchSnapshot(snapshot()), version), 0);
+    let actual = to_fetch_response(Response::Fetch(fetch()), 17);
     let partition = &actual.responses[0].partitions[0];
     assert_eq!((partition.diverging_epoch.epoch, partition.snapshot_id.end_offset), (4, 3));
     assert_eq!((actual.node_endpoints[0].node_id, actual.node_endpoints[0].port), (2, 9093));
-    assert_eq!(to_vote_response(None, 2).error_code, -1);
-    assert_eq!(to_vote_response(Some(INVALID), 2).error_code, 42);
+    assert_eq!(to_vote_response(INVALID, 2).error_code, 42);
 }
 
 #[test]
