@@ -195,6 +195,14 @@ mod tests {
     }
 
     #[test]
+    fn many_short_topic_names_are_read_back() {
+        let partitions = (0..20_000).map(|n: i32| TopicPartition::new(format!("{n:x}").as_str(), 0));
+        let large = Txn { partitions: partitions.collect(), ..txn() };
+        let record = record("tx", &large, 2);
+        assert_eq!(parse(&record.key, Some(value_of(&record))), Ok(Parsed::Txn("tx".into(), large)));
+    }
+
+    #[test]
     fn an_empty_state_has_no_partitions_at_all() {
         let empty = Txn { state: State::Empty, partitions: BTreeSet::new(), started_ms: -1, ..txn() };
         let written = record("tx", &empty, 0);
