@@ -1,11 +1,11 @@
 //! Rows that are satisfied by the documentation, which must exist in English and Korean.
 
 use std::fs;
-use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
 use super::checklist::Checklist;
+use crate::guide::compare;
 use crate::process;
 
 /// All pages for users: README and docs/guides, in English or Korean.
@@ -92,20 +92,8 @@ fn links() -> Result<String> {
                 .filter(|p| p.extension().is_some_and(|e| e == "md")),
         );
     }
-    let (mut count, mut broken) = (0, Vec::new());
     for page in &pages {
-        let text = fs::read_to_string(page)?;
-        for part in text.split("](").skip(1) {
-            let link = part.split([')', ' ', '#']).next().unwrap_or_default();
-            if link.is_empty() || link.contains("://") || link.contains('<') {
-                continue;
-            }
-            count += 1;
-            if !page.parent().unwrap_or(Path::new("")).join(link).exists() {
-                broken.push(format!("{}: {link}", page.display()));
-            }
-        }
+        compare::links(page, &fs::read_to_string(page)?).with_context(|| page.display().to_string())?;
     }
-    ensure!(broken.is_empty(), "{broken:?}");
-    Ok(format!("{count} links on {} pages", pages.len()))
+    Ok(format!("the links of {} pages", pages.len()))
 }
