@@ -127,7 +127,7 @@ impl ControllerHost {
     async fn until_joined(&self) -> Result<(), StartError> {
         let (mut progress, mut reminded) = (self.heartbeats.progress(), Instant::now());
         loop {
-            let Progress { is_recovering, has_joined, end } = progress.borrow_and_update().clone();
+            let Progress { is_recovering, has_joined, end, .. } = progress.borrow_and_update().clone();
             match end {
                 _ if has_joined => return Ok(()),
                 Some(LifecycleEnd::Failed(why)) => return Err(StartError::Registration(why)),

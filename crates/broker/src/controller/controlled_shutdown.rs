@@ -2,7 +2,7 @@
 //!
 //! Both need a majority of the voters. If so many voters refuse connections that no majority remains (as when the whole
 //! cluster is stopped at once), the node gives up after [`NO_MAJORITY_PROBES`] consecutive probes, about 100 ms. Voters
-//! that are merely unresponsive are waited for.
+//! that are merely unresponsive are waited for. The probes begin after the wait for the followers, which needs no controller.
 //!
 //! The steps of the controlled shutdown are in [`ottla_controller::BrokerLifecycle`]. Afterwards the broker exits as soon as
 //! no other broker lists it.
@@ -40,8 +40,8 @@ const NO_MAJORITY_PROBES: u32 = 3;
 
 impl ControllerHost {
     /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for 16
-    /// seconds at most. Returns early if no majority of controllers is left or `controlled.shutdown.enable`
-    /// is false.
+    /// seconds at most. If no majority of controllers is left, it only waits for the followers. Does nothing if
+    /// `controlled.shutdown.enable` is false.
     pub(crate) fn leave_cluster(self: &Arc<Self>) {
         let replicas = &self.replicas;
         if !replicas.config().broker.controlled_shutdown || replicas.lifecycle().broker_epoch() < 0 {
@@ -53,6 +53,11 @@ impl ControllerHost {
         let mut progress = self.heartbeats.progress();
         self.heartbeats.begin_shutdown();
         self.channel.spawn(async move {
+            let mut following = progress.clone();
+            let majority_lost = async {
+                _ = following.wait_for(|progress| !progress.waits_for_followers).await;
+                others.majority_lost().await;
+            };
             let is_fenced = async {
                 let ended = progress.wait_for(|progress| progress.end.is_some()).await;
                 ended.is_ok_and(|progress| progress.end == Some(LifecycleEnd::ShutDown))
@@ -62,7 +67,7 @@ impl ControllerHost {
                 is_fenced = timeout(MAX_WAIT, is_fenced) => if is_fenced == Ok(true) {
                     _ = timeout(UNLIST_TIMEOUT, unlisted(&leaving.replicas)).await;
                 },
-                () = others.majority_lost() => {
+                () = majority_lost => {
                     info!("[BrokerLifecycleManager id={id}] skipping controlled shutdown: no majority of the controllers is running");
                 }
             }

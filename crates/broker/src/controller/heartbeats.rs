@@ -40,6 +40,7 @@ pub(super) struct Heartbeats {
 pub(super) struct Progress {
     pub(super) is_recovering: bool,
     pub(super) has_joined: bool,
+    pub(super) waits_for_followers: bool,
     pub(super) end: Option<LifecycleEnd>,
 }
 
@@ -76,6 +77,7 @@ impl Heartbeats {
         let progress = Progress {
             is_recovering: lifecycle.is_recovering(),
             has_joined: lifecycle.has_joined(),
+            waits_for_followers: lifecycle.waits_for_followers(),
             end: lifecycle.end().cloned(),
         };
         self.progress.send_if_modified(|known| std::mem::replace(known, progress) != *known);

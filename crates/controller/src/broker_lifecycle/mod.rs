@@ -296,6 +296,12 @@ impl BrokerLifecycle {
         self.drains_until_ms.get_or_insert(now_ms + shutdown::DRAIN_MS);
     }
 
+    /// Returns whether that wait is in progress. The host must keep serving the followers, even if no controller is left.
+    #[must_use]
+    pub fn waits_for_followers(&self) -> bool {
+        self.drains_until_ms.is_some()
+    }
+
     /// Ends that wait if it is over. Otherwise returns when to look again.
     fn drain(&mut self, now_ms: i64, host: &impl LifecycleHost) -> Option<i64> {
         let until_ms = self.drains_until_ms.take()?;

@@ -19,8 +19,13 @@ fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 }
 
 async fn send(servers: &str, value: &str) -> Result<()> {
+    send_with_acks(servers, value, "all").await
+}
+
+async fn send_with_acks(servers: &str, value: &str, acks: &str) -> Result<()> {
     // Short timeouts, so that the client soon gives up on a paused node and tries another.
     let properties = Properties::new()
+        .with("acks", acks)
         .with("request.timeout.ms", "1000")
         .with("socket.connection.setup.timeout.ms", "1000");
     let client = ottla_client::Cluster::connect(servers, &properties).await?;
@@ -117,6 +122,28 @@ fn cluster_recovers_from_a_full_outage() -> Result<()> {
     cluster.node_ids().into_iter().try_for_each(|id| cluster.kill(id))?;
     cluster.restart_all()?;
     assert_eq!(values(&servers, "readers", 1)?, ["one"]);
+    Ok(())
+}
+
+#[test]
+fn a_controlled_shutdown_without_a_quorum_still_waits_for_the_followers() -> Result<()> {
+    // These settings keep a killed follower in the ISR.
+    let cluster = Cluster::builder()
+        .nodes(3)
+        .property("ottla.early.fencing.enable", false)
+        .property("broker.session.timeout.ms", 600_000)
+        .property("replica.lag.time.max.ms", 600_000)
+        .start()?;
+    let servers = cluster.bootstrap_servers();
+    run(send(&servers, "replicated"))?;
+    let leader = until(&cluster, 1, "a leader", |view| Some(view.partition(TOPIC, 0)?.leader))?;
+    let followers: Vec<i32> = cluster.node_ids().into_iter().filter(|id| *id != leader).collect();
+    cluster.kill(followers[0])?;
+    run(send_with_acks(&servers, "not replicated", "1"))?;
+    cluster.kill(followers[1])?;
+    let begun = Instant::now();
+    cluster.stop(leader)?;
+    assert!(begun.elapsed() > Duration::from_secs(9), "it stopped after {:?}", begun.elapsed());
     Ok(())
 }
 
