@@ -25,6 +25,7 @@ pub use change::{Change, Consumer, Current, MemberMetadata, Own, Resolved};
 pub(crate) use classic_member::ClassicJoin;
 pub use expression::{Resolve, VisibleTopics};
 pub use group::ConsumerGroup;
+pub(crate) use heartbeat::owned;
 pub use request::{ConsumerConfig, MigrationPolicy, check};
 pub use step::Step;
 pub(crate) use step::new_member;

@@ -29,6 +29,7 @@ pub use crate::deprecated::Place;
 use crate::modern::{self, ModernGroup};
 pub use kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
 pub use request::{StreamsConfig, check};
+pub(crate) use step::owned;
 
 /// A group of a Kafka Streams application (KIP-1071).
 pub type StreamsGroup = ModernGroup<Streams>;

@@ -223,7 +223,7 @@ impl ConsumerGroup {
 }
 
 /// Returns the partitions that the sender reports as owned.
-fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Partitions> {
+pub(crate) fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Partitions> {
     let topics = request.topic_partitions.as_ref()?.iter();
     Some(collected(topics.map(|topic| (topic.topic_id, topic.partitions.clone()))))
 }

@@ -10,7 +10,7 @@ use super::context::ShardEffect;
 use super::modern::{OpenedGroup, StoredKind};
 use super::{Group, Shard};
 use crate::api::{AppendId, BackgroundTask, Client, GroupResponse, Token};
-use crate::consumer::{Consumer, Resolve, Resolved, VisibleTopics, check};
+use crate::consumer::{Consumer, Resolve, Resolved, VisibleTopics, check, owned};
 use crate::modern::{LEAVE_GROUP_MEMBER_EPOCH, RequestError, reject};
 use crate::{migration, responses};
 
@@ -31,7 +31,8 @@ impl Shard {
             return self.context.reply(token, responses::consumer_heartbeat_error(error, None));
         }
         let heartbeat = |shard: &mut Shard| shard.consumer_heartbeat(client, request, visible);
-        match self.unless_late(&request.group_id, (&request.member_id, request.member_epoch), heartbeat) {
+        let member = (&*request.member_id, request.member_epoch);
+        match self.unless_late::<Consumer, _>(&request.group_id, member, || owned(request), heartbeat) {
             Ok((append, response)) => {
                 let response = GroupResponse::ConsumerGroupHeartbeat(response);
                 self.context.reply_in_order(append, token, response);

@@ -2,6 +2,10 @@
 //!
 //! It lists the partitions that the member owned back then. Taken as current, it would acknowledge a revocation that the member
 //! has not seen, and two members would consume the same partition. The member epoch does not show that it is late.
+//!
+//! An abandoned connection has one heartbeat in flight, and nobody retries it. So a heartbeat is rejected once if its connection is
+//! older than the member's newest, or if it gives up partitions and the member's last heartbeat did not use that connection. The
+//! second rule needs no history, which a new coordinator lacks, and no order of connections, which a proxy's pool lacks.
 
 use std::sync::Arc;
 
@@ -9,7 +13,8 @@ use ottla_protocol::error_code::ErrorCode;
 
 use super::Shard;
 use super::context::Timer;
-use crate::modern::{RequestError, reject};
+use super::modern::StoredKind;
+use crate::modern::{ModernGroup, Partitions, RequestError, reject};
 
 /// A member that uses more older connections than this is behind a pool. Further rejections could cost it its session.
 const MAX_REJECTED: usize = 4;
@@ -18,21 +23,50 @@ const MAX_REJECTED: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     newest: u64,
-    /// Each is rejected only once. An abandoned connection has one heartbeat in flight, and a proxy's pool keeps using its own.
+    /// The older connections that were rejected. That happens only once, because a proxy's pool keeps using them.
     rejected: Vec<u64>,
+    /// The connections of the last heartbeat that was handled, and of those that were rejected since.
+    recent: Vec<u64>,
 }
 
 impl Connections {
-    fn admits(&mut self, connection: u64) -> bool {
-        if connection >= self.newest
-            || self.rejected.contains(&connection)
-            || self.rejected.len() == MAX_REJECTED
-        {
+    fn admits(&mut self, connection: u64, releases: impl FnOnce() -> bool) -> bool {
+        if self.recent.contains(&connection) || self.recent.len() > MAX_REJECTED {
             return true;
         }
-        self.rejected.push(connection);
+        if connection < self.newest
+            && !self.rejected.contains(&connection)
+            && self.rejected.len() < MAX_REJECTED
+        {
+            self.rejected.push(connection);
+        } else if !releases() {
+            return true;
+        }
+        self.recent.push(connection);
         false
     }
+
+    fn handled(&mut self, connection: u64) {
+        if connection > self.newest {
+            self.newest = connection;
+            self.rejected.clear();
+        }
+        self.recent.clear();
+        self.recent.push(connection);
+    }
+}
+
+/// Returns whether `owned` lacks a partition that the member is assigned or has yet to revoke.
+fn releases<K: StoredKind>(
+    group: &ModernGroup<K>,
+    member: &str,
+    owned: &Partitions<K::AssignmentKey>,
+) -> bool {
+    let mut held =
+        group.currents.get(member).into_iter().flat_map(|it| it.assigned.iter().chain(&it.revoking));
+    held.any(|(key, partitions)| {
+        partitions.keys().any(|it| !owned.get(key).is_some_and(|owned| owned.contains(it)))
+    })
 }
 
 impl Shard {
@@ -43,11 +77,12 @@ impl Shard {
         self
     }
 
-    /// Runs `heartbeat`, or returns a retriable error if the member has already used a newer connection.
-    pub(super) fn unless_late<T>(
+    /// Runs `heartbeat`, or returns a retriable error if it may be late. `owned` returns the partitions that it lists.
+    pub(super) fn unless_late<K: StoredKind, T>(
         &mut self,
         group: &str,
         (member, epoch): (&str, i32),
+        owned: impl FnOnce() -> Option<Partitions<K::AssignmentKey>>,
         heartbeat: impl FnOnce(&mut Shard) -> Result<T, RequestError>,
     ) -> Result<T, RequestError> {
         // Clients do not retry a request to leave.
@@ -55,17 +90,20 @@ impl Shard {
             return heartbeat(self);
         };
         let key = (self.key_of(group), Arc::<str>::from(member));
-        if self.context.connections.get_mut(&key).is_some_and(|known| !known.admits(connection)) {
-            let message =
-                format!("Member {member} has since used a newer connection. Send the heartbeat again.");
-            return reject(ErrorCode::CoordinatorLoadInProgress, message);
+        let session = Timer::Session { group: key.0.clone(), member: key.1.clone() };
+        if let Some(group) = self.groups.get(&key.0).and_then(K::of)
+            && self.context.timers.is_set(&session)
+        {
+            let known = self.context.connections.entry(key.clone()).or_default();
+            if !known.admits(connection, || owned().is_some_and(|owned| releases(group, member, &owned))) {
+                let message =
+                    format!("Member {member} has changed its connection. Send the heartbeat again.");
+                return reject(ErrorCode::CoordinatorLoadInProgress, message);
+            }
         }
         let result = heartbeat(self);
-        if self.context.timers.is_set(&Timer::Session { group: key.0.clone(), member: key.1.clone() }) {
-            let known = self.context.connections.entry(key).or_default();
-            if connection > known.newest {
-                *known = Connections { newest: connection, rejected: Vec::new() };
-            }
+        if self.context.timers.is_set(&session) {
+            self.context.connections.entry(key).or_default().handled(connection);
         }
         result
     }

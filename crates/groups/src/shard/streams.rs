@@ -13,7 +13,7 @@ use super::modern::{OpenedGroup, StoredKind};
 use crate::api::{AppendId, Client, GroupResponse, Token};
 use crate::modern::RequestError;
 use crate::responses;
-use crate::streams::{Streams, check};
+use crate::streams::{Streams, check, owned};
 
 /// The append to wait for, the response, and the internal topics to create.
 type StreamsHeartbeatResult = (Option<AppendId>, StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
@@ -32,7 +32,8 @@ impl Shard {
             return self.context.reply(token, responses::streams_heartbeat_error(error, None));
         }
         let heartbeat = |shard: &mut Shard| shard.streams_heartbeat(client, request);
-        match self.unless_late(&request.group_id, (&request.member_id, request.member_epoch), heartbeat) {
+        let member = (&*request.member_id, request.member_epoch);
+        match self.unless_late::<Streams, _>(&request.group_id, member, || owned(request), heartbeat) {
             Ok((append, response, missing)) => {
                 let response = GroupResponse::StreamsGroupHeartbeat(response, missing);
                 self.context.reply_in_order(append, token, response);

@@ -256,7 +256,7 @@ impl StreamsGroup {
 }
 
 /// Returns the tasks that the sender reports as owned.
-pub(super) fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
+pub(crate) fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     fn of_role(role: TaskRole, tasks: &[TaskIds]) -> impl Iterator<Item = (AssignedSubtopology, Vec<i32>)> {
         tasks.iter().map(move |it| ((role, it.subtopology_id.clone()), it.partitions.clone()))
     }

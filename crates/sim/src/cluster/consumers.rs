@@ -66,6 +66,8 @@ pub struct Consumer {
     coordinator: CachedLeader,
     /// The id and destination of the request in flight.
     in_flight: Option<(u64, usize)>,
+    /// The ids of the requests that got no response. Each one ended a connection.
+    abandoned: Vec<u64>,
     /// Whether the next request must be a heartbeat.
     has_to_beat: bool,
     /// Whether to send a full heartbeat, as after a lost response.
@@ -77,6 +79,11 @@ pub struct Consumer {
 }
 
 impl Consumer {
+    /// Returns the number of the connection on which a request was sent.
+    pub fn connection_of(&self, request: u64) -> u64 {
+        self.abandoned.partition_point(|it| *it < request) as u64
+    }
+
     /// Starts a new process with empty state.
     fn begin(&mut self, index: usize) {
         self.processes += 1;
@@ -188,6 +195,7 @@ impl World {
                 positions: BTreeMap::new(),
                 coordinator: CachedLeader::default(),
                 in_flight: None,
+                abandoned: Vec::new(),
                 has_to_beat: false,
                 full_heartbeat: false,
                 turn: 0,
@@ -209,7 +217,8 @@ impl World {
         if self.consumers[consumer].turn != turn {
             return;
         }
-        if self.consumers[consumer].in_flight.take().is_some() {
+        if let Some((id, _)) = self.consumers[consumer].in_flight.take() {
+            self.consumers[consumer].abandoned.push(id);
             self.consumers[consumer].coordinator.lose();
             self.consumers[consumer].full_heartbeat = true;
             self.hang_up(Party::Consumer(consumer));
@@ -322,7 +331,10 @@ impl World {
                 }
                 other => panic!("SIM: unexpected response {other:?}"),
             },
-            _ => (ErrorCode::NotCoordinator.code(), false),
+            _ => {
+                me.abandoned.push(number);
+                (ErrorCode::NotCoordinator.code(), false)
+            }
         };
         let after = match ErrorCode::from_i16(error).expect("SIM: a known error code") {
             ErrorCode::None if changes => {

@@ -145,6 +145,10 @@ impl World {
         if let Some(key) = key {
             self.hear(node, route.party, key, &asked);
         }
+        let connection = match route.party {
+            Party::Consumer(consumer) => Some(self.consumers[consumer].connection_of(route.id)),
+            _ => None,
+        };
         let Some(slot) = key.filter(|_| serves).and_then(|key| self.slot(node, key)) else {
             return self.answer(node, route, NodeResponse::NotCoordinator);
         };
@@ -156,9 +160,8 @@ impl World {
             Party::Sharer(sharer) => format!("s{sharer}"),
             _ => String::new(),
         };
-        if let (Party::Consumer(_), Coordinator::Groups(driver)) = (route.party, &mut slot.coordinator) {
-            // A member has one request in flight, so one that is overtaken was on an older connection.
-            driver.shard_mut().on_connection(route.id);
+        if let (Some(connection), Coordinator::Groups(driver)) = (connection, &mut slot.coordinator) {
+            driver.shard_mut().on_connection(connection);
         }
         slot.waiting.insert(token, (route, asked.clone()));
         let mut stocked = false;

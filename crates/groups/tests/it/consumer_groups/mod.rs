@@ -84,6 +84,29 @@ fn heartbeat_from_an_abandoned_connection_acknowledges_no_revocation() {
 }
 
 #[test]
+fn late_heartbeat_acknowledges_no_revocation_after_a_failover_or_behind_a_pool() {
+    // The connections of the heartbeats since the coordinator has loaded the group. The late ones arrive on 7 and 9.
+    for earlier in [&[][..], &[8, 7, 7, 8]] {
+        let mut stage = revoking();
+        stage.fail_over();
+        let mut beat = |connection, request| {
+            stage.shard.on_connection(connection);
+            stage.beat(request)
+        };
+        for connection in earlier {
+            beat(*connection, heartbeat("m1", 2));
+        }
+        assert_eq!(beat(7, owning("m1", 2, "t", &[0])), "COORDINATOR_LOAD_IN_PROGRESS");
+        assert_eq!(beat(9, join("m1", &["t"])), "COORDINATOR_LOAD_IN_PROGRESS");
+        assert_eq!(beat(1, heartbeat("m2", 3)), "3 None");
+        assert_eq!(beat(10, owning("m1", 2, "t", &[0, 1, 2, 3])), "2 None", "it gives up nothing");
+        // A pool that never uses a connection twice only delays the acknowledgement.
+        assert_eq!((11..30).position(|it| beat(it, owning("m1", 2, "t", &[0, 1])) == "3 None"), Some(4));
+        assert_eq!(beat(1, heartbeat("m2", 3)), "3 Some({\"t\": [2, 3]})");
+    }
+}
+
+#[test]
 fn member_behind_a_connection_pool_stays_and_can_leave() {
     let mut stage = revoking();
     let mut is_rejected = |connection, epoch| {
