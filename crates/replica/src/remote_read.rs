@@ -64,6 +64,8 @@ impl Replica {
 
     /// Adds the records to `read`, which [`Replica::fetch`] has just returned for a remote `offset`. Unless the result is
     /// `Ready(Ok(()))`, `read` is unchanged.
+    ///
+    /// For a local `offset`, it reads the uploaded segment if there is one. Another replica may have compacted that differently.
     pub fn fetch_remote<S: RemoteSource>(
         &self,
         read: &mut FetchRead,
@@ -79,9 +81,13 @@ impl Replica {
         let bound = if read_committed { read.last_stable_offset } else { read.high_watermark };
         let mut from = offset;
         // A topic that was once compacted can have no batch in the rest of a segment.
-        while from < bound.min(log.local_log_start()) {
+        while from < bound && (log.is_remote(from) || !log.is_remote(offset)) {
             let mut extents = remote.contiguous_extents(&lineage, from);
-            let mut extent = extents.next().ok_or(RemoteReadError::NoSegment(from))?;
+            let mut extent = match extents.next() {
+                Some(extent) => extent,
+                None if log.is_remote(from) => return Poll::Ready(Err(RemoteReadError::NoSegment(from))),
+                None => break,
+            };
             extent.offsets.end = extent.offsets.end.min(bound);
             let following =
                 extents.take_while(|next| log.is_remote(next.offsets.start)).take(READ_AHEAD_SEGMENTS);

@@ -293,7 +293,7 @@ impl Failback {
                 ));
             }
             if finds_gaps && planned.note.is_none() && !cleanups[name].is_compacted {
-                let found = gaps::find(&self.destination, &kept).await?;
+                let found = gaps::find(&self.destination, &kept, was_tiered).await?;
                 planned.note = found.map(|id| format!("{id} has offsets without records before the cut"));
             }
             planned.is_copied_again = planned.note.is_some();

@@ -9,7 +9,7 @@ use std::ops::Range;
 use ottla_import::PartitionId;
 use ottla_import::command::{Command, Report, Request, gapless_end};
 
-use super::logs::{self, Log};
+use super::logs::{self, Log, Preferred};
 use crate::error::only;
 use crate::import::Destination;
 use crate::{Error, Result};
@@ -22,8 +22,10 @@ const FETCH_BYTES: i32 = 8 << 20;
 struct Scan {
     /// The offsets that the replicas have yet to read.
     rest: Range<i64>,
-    /// The end of the offsets that a replica has skipped, because they are in tiered storage.
+    /// The end of the offsets that may be in tiered storage.
     remote_end: i64,
+    /// If so, a former replica may have uploaded any committed offset, also one that every current replica has locally.
+    is_tiered: bool,
 }
 
 impl Scan {
@@ -35,6 +37,9 @@ impl Scan {
             if from > self.rest.start.max(report.log_start) {
                 self.remote_end = self.remote_end.max(from.min(self.rest.end));
             }
+            if self.is_tiered {
+                self.remote_end = self.remote_end.max(report.high_watermark.min(self.rest.end));
+            }
             // A follower that is behind will fetch the rest from its leader.
             if to < report.end_offset {
                 next = next.min(to);
@@ -45,11 +50,15 @@ impl Scan {
 }
 
 /// Returns a partition that has a gap in its range, on any replica or in tiered storage. It reads all of those records.
-pub(super) async fn find(cluster: &Destination, ranges: &[(Log, Range<i64>)]) -> Result<Option<PartitionId>> {
+pub(super) async fn find(
+    cluster: &Destination,
+    ranges: &[(Log, Range<i64>)],
+    is_tiered: bool,
+) -> Result<Option<PartitionId>> {
     let id = |log: &Log| PartitionId::new(log.at.topic.clone(), log.at.partition);
     let mut queue = VecDeque::new();
     for (log, range) in ranges.iter().filter(|(_, range)| !range.is_empty()) {
-        queue.push_back((log, range.start, Scan { rest: range.clone(), remote_end: range.start }));
+        queue.push_back((log, range.start, Scan { rest: range.clone(), remote_end: range.start, is_tiered }));
     }
     while !queue.is_empty() {
         let scans: Vec<_> = queue.drain(..queue.len().min(PARTITIONS_PER_REQUEST)).collect();
@@ -82,7 +91,7 @@ async fn has_remote_gap(log: &Log, range: Range<i64>) -> Result<bool> {
     let log_start: i64 = only(logs::starts(&log.cluster, [log.at.clone()]).await?.into_values().collect())?;
     let mut offset = range.start.max(log_start);
     while offset < range.end {
-        let (batches, end) = log.fetch(offset, FETCH_BYTES).await?;
+        let (batches, end) = log.fetch_from(Preferred::Uploaded, offset, FETCH_BYTES).await?;
         if gapless_end(&batches, offset) < end.min(range.end) {
             return Ok(true);
         }
@@ -100,7 +109,7 @@ mod tests {
         let [mut complete, mut other] = [Report::default(); 2];
         (complete.end_offset, complete.gapless) = (9, Some((2, 9)));
         (other.log_start, other.end_offset, other.gapless) = (log_start, end_offset, gapless);
-        let mut scan = Scan { rest: 2..8, remote_end: 2 };
+        let mut scan = Scan { rest: 2..8, remote_end: 2, is_tiered: false };
         scan.advance(&[complete, other]).then_some((scan.rest.start, scan.remote_end))
     }
 
@@ -109,6 +118,14 @@ mod tests {
         assert_eq!([advance(0, 9, Some((2, 2))), advance(0, 9, None)], [None; 2]);
         assert_eq!(advance(0, 9, Some((2, 5))), Some((5, 2)));
         assert_eq!(advance(0, 1, Some((1, 1))), Some((8, 2)), "a follower that is behind has no gap");
+    }
+
+    #[test]
+    fn local_offsets_of_a_tiered_log_are_checked_in_the_store_too() {
+        let mut local = Report::default();
+        (local.end_offset, local.high_watermark, local.gapless) = (9, 7, Some((2, 9)));
+        let mut scan = Scan { rest: 2..8, remote_end: 2, is_tiered: true };
+        assert_eq!((scan.advance(&[local]), scan.remote_end), (true, 7));
     }
 
     #[test]

@@ -30,6 +30,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The size of the markers of about 3,000 open transactions.
 const MARKERS_BYTES: i32 = 256 << 10;
 
+/// The copy that a fetch reads if a segment is both local and uploaded. The request has it as its log start offset.
+#[derive(Clone, Copy)]
+pub(super) enum Preferred {
+    Local = -1,
+    Uploaded = -2,
+}
+
 /// Returns whether a request may succeed if it is sent again.
 pub(super) fn is_transient(error: &Error) -> bool {
     error
@@ -177,10 +184,17 @@ impl Log {
         true
     }
 
-    async fn fetch_once(&self, offset: i64, max_bytes: i32, isolation: Isolation) -> Result<PartitionData> {
+    async fn fetch_once(
+        &self,
+        offset: i64,
+        max_bytes: i32,
+        isolation: Isolation,
+        copy: Preferred,
+    ) -> Result<PartitionData> {
         let partition = FetchPartition {
             partition: self.at.partition,
             fetch_offset: offset,
+            log_start_offset: copy as i64,
             partition_max_bytes: max_bytes,
             ..Default::default()
         };
@@ -210,7 +224,8 @@ impl Log {
     /// is 0 if compaction has left only the marker.
     pub(super) async fn aborted_across(&self, offset: i64) -> Result<BTreeMap<i64, i64>> {
         let fetched = retried(|| async {
-            let data = self.fetch_once(offset, MARKERS_BYTES, Isolation::ReadCommitted).await?;
+            let data =
+                self.fetch_once(offset, MARKERS_BYTES, Isolation::ReadCommitted, Preferred::Local).await?;
             let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
             if bytes.is_empty() && data.last_stable_offset > offset {
                 return Err(no_batch());
@@ -227,8 +242,17 @@ impl Log {
 
     /// Returns at least one whole batch from `offset` on, which must be below the high watermark, and their end.
     pub(super) async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<(Bytes, i64)> {
+        self.fetch_from(Preferred::Local, offset, max_bytes).await
+    }
+
+    pub(super) async fn fetch_from(
+        &self,
+        copy: Preferred,
+        offset: i64,
+        max_bytes: i32,
+    ) -> Result<(Bytes, i64)> {
         let fetched = retried(|| async {
-            let data = self.fetch_once(offset, max_bytes, Isolation::ReadUncommitted).await?;
+            let data = self.fetch_once(offset, max_bytes, Isolation::ReadUncommitted, copy).await?;
             let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
             let (mut size, mut end) = (0, offset);
             while let Ok(entry) = Entry::parse(&bytes[size..]) {

@@ -30,9 +30,11 @@ impl Partition {
         let State { replica, dir, .. } = &mut *state;
         let host = ReplicaHost { partition: self, dir, is_throttled };
         let mut read = replica.try_fetch(fetch, max_bytes, at_least_one, reader, &host);
-        if replica.is_remote(fetch.offset)
+        // A failback's comparison needs the records that will remain once the local ones are deleted.
+        if (replica.is_remote(fetch.offset) || (fetch.is_comparison() && replica.config().remote.enabled))
             && let (Ok(found), Reader::Client { committed, .. }) = (&mut read, reader)
         {
+            found.slice = None;
             let fetch =
                 RemoteFetch { offset: fetch.offset, max_bytes, at_least_one, read_committed: committed };
             let tier = self.brokers.tier().ok_or(ErrorCode::KafkaStorageError.into());

@@ -105,7 +105,7 @@ pub fn run(tally: &mut Tally, _: System) {
     for (dir, name, test) in tests {
         tally.check(name, || Lab::new(&format!("disaster-accidents/{dir}"))?.run(test));
     }
-    let tiered: [(&str, &str, Test); 2] = [
+    let tiered: [(&str, &str, Test); 3] = [
         (
             "tiered-primary",
             "a mirror's failback finds a gap although the primary is tiered",
@@ -115,6 +115,11 @@ pub fn run(tally: &mut Tally, _: System) {
             "tiered-gap",
             "a mirror's failback finds a gap in tiered storage, and keeps a log without one",
             recopies::remote_gap,
+        ),
+        (
+            "tiered-gap-local",
+            "a mirror's failback finds a gap in tiered storage although the leader has those records",
+            recopies::remote_gap_behind_local_records,
         ),
     ];
     for (dir, name, test) in tiered {

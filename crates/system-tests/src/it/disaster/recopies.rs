@@ -1,6 +1,7 @@
 //! The topics that a failback must copy again, because the old source has removed records that the new primary still has.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -136,6 +137,45 @@ pub fn remote_gap(lab: &Lab) -> Result<()> {
     ensure!(!done.contains("plain is deleted here"), "tiered storage alone has caused a new copy: {done}");
     ensure_values(&old, "plain", &["one", "two"])?;
     ensure_gap_found(&done)
+}
+
+pub fn remote_gap_behind_local_records(lab: &Lab) -> Result<()> {
+    let mut old = lab.cluster("old", Software::Ottla, 1)?;
+    workload::create_topic(&old, "table", 1, &[("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")])?;
+    for (key, value) in [("kept", "first"), ("key", "second"), ("key", "third"), ("other", "fourth")] {
+        // Each batch gets a segment.
+        std::thread::sleep(Duration::from_millis(5));
+        put(&old, key.as_bytes(), value.as_bytes())?;
+    }
+    let (local, whole) = (old.node(1).data().join("table-0"), lab.dir.join("whole"));
+    old.stop(1)?;
+    fs::create_dir(&whole)?;
+    for file in fs::read_dir(&local)? {
+        let file = file?;
+        fs::copy(file.path(), whole.join(file.file_name()))?;
+    }
+    drill::heal(&mut old)?;
+    alter(lab, &old, "cleanup.policy=compact")?;
+    wait_for("the log cleaner", || {
+        ensure!(!has_value(&old, "second")?, "the second value is still there");
+        Ok(())
+    })?;
+    forget_compaction(lab, &mut old)?;
+    alter(lab, &old, "remote.storage.enable=true")?;
+    wait_for("the upload", || {
+        let tiered = lab.succeeds(&format!("kafka-get-offsets {} --topic table --time -5", at(&old)))?;
+        ensure!(tiered.contains("table:0:2"), "the latest tiered offset is {tiered}");
+        Ok(())
+    })?;
+    // A replica that was never compacted takes over.
+    old.stop(1)?;
+    fs::remove_file(old.node(1).data().join(".kafka_cleanshutdown"))?;
+    fs::remove_dir_all(&local)?;
+    fs::rename(whole, local)?;
+    drill::heal(&mut old)?;
+    let new = fail_over(lab, &old)?;
+    ensure_gap_found(&switch_back(lab, &old, &new)?)?;
+    ensure_values(&old, "table", &["first", "second", "third", "fourth"])
 }
 
 pub fn unrecorded_compaction(lab: &Lab) -> Result<()> {
