@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_config::TopicRules;
 use ottla_controller::{DamagedLog, LocalBroker, LocalRole};
+use ottla_import::EPOCH_JUMP;
 use ottla_log::{Error, LogIdentity, PartitionDir};
 use ottla_metadata::Image;
 use ottla_metadata::delta::LocalPartition;
@@ -17,7 +18,7 @@ use crate::controller::ControllerHost;
 use crate::lifecycle::clock::wall_ms;
 use crate::movers::LogDirMover;
 use crate::partition::{OpenError, Partition, PendingResignation, Relocation, ReplicaManager};
-use crate::storage::dirs::place;
+use crate::storage::dirs::{Dir, place};
 use crate::storage::disk_pool::in_parallel;
 
 /// A partition's new role, on its way through the queue of its log directory.
@@ -166,11 +167,22 @@ impl LocalLogs {
                         return None;
                     }
                 };
-                if let Err(error) = home.set_aside(&name, why, alarms) {
+                let kept = self.set_future_logs_aside(local);
+                if let Err(error) = kept.and_then(|()| home.set_aside(&name, why, alarms)) {
                     break Err(OpenError { path: home.log().partition_path(&name), error });
                 }
             }
             home.wait_for_descriptor();
+            if let Some(copy) = unverifiable_future_log(home, local, &config) {
+                let path = home.log().partition_path(&name);
+                let message = format!(
+                    "cannot open {}: only its unfinished copy {copy} is left, which may have records that a restore, failover or failback has removed; the replica stays offline; restore the log, or rename the copy to {name} to accept it, and restart the node",
+                    path.display()
+                );
+                alarms.raise(Alarm::OfflineLog, path.display(), message);
+                replicas.partitions().set_offline(local.topic_id, local.index);
+                return None;
+            }
             let opened = Partition::open(
                 home,
                 dir,
@@ -230,6 +242,18 @@ impl LocalLogs {
         }
     }
 
+    /// Keeps the unfinished copies of a lost log as strays. A move would truncate them to the empty log that takes its place.
+    fn set_future_logs_aside(&self, local: &LocalPartition) -> Result<(), Error> {
+        for dir in self.replicas.dirs() {
+            if let Some(copy) = dir.found_copy(&local.topic, local.index) {
+                let why = "it is the unfinished copy of a log that is damaged or missing";
+                dir.set_aside(&copy, why, &self.replicas.brokers().alarms)?;
+                dir.take_copy(&local.topic, local.index);
+            }
+        }
+        Ok(())
+    }
+
     fn is_damaged(&self, local: &LocalPartition, dir: usize) -> bool {
         self.replicas.dirs()[dir].is_damaged(&PartitionDir::current(&*local.topic, local.index))
     }
@@ -242,4 +266,20 @@ impl LocalLogs {
         }
         held
     }
+}
+
+/// Returns the future log that would replace a partition's only log, if an import may have truncated that since it was copied.
+/// With more replicas, the leader's log shows where the copy has diverged.
+fn unverifiable_future_log(dir: &Dir, local: &LocalPartition, config: &TopicRules) -> Option<PartitionDir> {
+    let (leader_epoch, is_importing) = (local.partition.leader_epoch, config.import().is_some());
+    let was_imported = is_importing || leader_epoch >= EPOCH_JUMP;
+    if !was_imported || local.partition.replicas.len() > 1 || dir.holds(&local.topic, local.index) {
+        return None;
+    }
+    let copy = dir.found_copy(&local.topic, local.index)?;
+    let is_safe = LogIdentity::read(dir.log(), &copy).is_ok_and(|it| {
+        let is_past_release = it.latest_epoch.is_some_and(|epoch| leader_epoch - epoch < EPOCH_JUMP);
+        !it.has_records || (is_past_release && !is_importing)
+    });
+    (!is_safe).then_some(copy)
 }

@@ -52,10 +52,15 @@ impl LocalLogs {
 
     fn resolve_all(&self, dir: &Dir) {
         let image = self.replicas.image();
-        for name in dir.strays().into_iter().chain(dir.take_copies()) {
-            // An offline replica keeps its files where they are.
+        // An offline replica keeps its files where they are, and must find them if it is opened again.
+        let is_unused = |name: &PartitionDir| {
             let topic_id = image.topics.id_of(&name.topic);
-            if !topic_id.is_some_and(|id| self.replicas.partitions().is_offline(id, name.partition)) {
+            !topic_id.is_some_and(|id| self.replicas.partitions().is_offline(id, name.partition))
+        };
+        for name in dir.strays().into_iter().chain(dir.found_copies()).filter(is_unused) {
+            if name.kind == DirKind::Current
+                || dir.take_copy(&name.topic.as_str().into(), name.partition).is_some()
+            {
                 self.resolve(dir, &name, &image);
             }
         }

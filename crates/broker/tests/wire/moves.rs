@@ -11,6 +11,7 @@ use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsReques
 use tempfile::TempDir;
 use uuid::Uuid;
 
+use crate::compaction::set;
 use crate::fetch::{fetch, part, read};
 use crate::lost_state::delete_topic;
 use crate::support::{CLUSTER, Server, TEST_TIMEOUT, batch};
@@ -45,6 +46,12 @@ impl Disks {
     /// Makes the last shutdown look like a crash.
     fn crashed(&self) {
         self.dirs.iter().for_each(|dir| fs::remove_file(dir.join(".kafka_cleanshutdown")).unwrap());
+    }
+
+    fn replace_second(&self) {
+        fs::remove_dir_all(&self.dirs[1]).unwrap();
+        fs::create_dir(&self.dirs[1]).unwrap();
+        MetaProperties::new(CLUSTER, 1, Uuid::new_v4()).write(&RealDisk, &self.dirs[1]).unwrap();
     }
 
     fn log(&self, dir: usize, index: i32) -> PathBuf {
@@ -228,6 +235,51 @@ fn an_accepted_copy_is_the_partition_where_its_log_is_gone() {
 }
 
 #[test]
+fn the_copy_of_an_imported_log_replaces_the_only_replica_only_if_an_operator_accepts_it() {
+    let disks = Disks::new();
+    disks.moved();
+    let metadata = fs::read_to_string(disks.log(1, 0).join("partition.metadata")).unwrap();
+    let id = metadata.split_whitespace().last().unwrap();
+    set(
+        &disks.start(""),
+        Some("t"),
+        "ottla.import.change",
+        &format!("1 {id} - truncating/mirror.dr/{id} 1 0"),
+    );
+    let copy = disks.future();
+    fs::rename(disks.log(1, 0), &copy).unwrap();
+    disks.crashed();
+    // A new leader epoch makes the node try again.
+    let change = format!("1 {id} truncating/mirror.dr/{id} copying/mirror.dr/{id} 1 0");
+    set(&disks.start(""), Some("t"), "ottla.import.change", &change);
+    assert!(!disks.log(0, 0).exists() && !disks.log(1, 0).exists());
+    fs::rename(copy, disks.log(1, 0)).unwrap();
+    assert_eq!(values(&disks.start(""), 0), ["one", "two"]);
+}
+
+#[test]
+fn an_unfinished_copy_survives_the_loss_of_its_source() {
+    for is_disk_replaced in [true, false] {
+        let disks = Disks::new();
+        let (server, homes) = disks.with_topic(STUCK, 2);
+        assert_eq!(homes, [0, 1]);
+        disks.send(&server, 1, 0);
+        until_copied(&server);
+        drop(server);
+        if is_disk_replaced {
+            disks.replace_second();
+            assert_eq!(values(&disks.start(""), 1), ["one"]);
+        } else {
+            // That is how an operator gives up the records of a partition's only replica.
+            fs::remove_dir_all(disks.log(1, 1)).unwrap();
+            assert!(values(&disks.start(""), 1).is_empty());
+            let kept = fs::read(disks.named("-stray")[0].join("00000000000000000000.log")).unwrap();
+            assert!(String::from_utf8_lossy(&kept).contains("one"));
+        }
+    }
+}
+
+#[test]
 fn metadata_selects_the_current_log_after_a_crash_between_renames() {
     let disks = Disks::new();
     let shorter = disks.moved();
@@ -248,9 +300,7 @@ fn replaced_directory_gets_the_missing_replicas() {
     disks.send(&server, 1, 0);
     until("they have changed places", || disks.lies_in(1, 0) && disks.lies_in(0, 1));
     drop(server);
-    fs::remove_dir_all(&disks.dirs[1]).unwrap();
-    fs::create_dir(&disks.dirs[1]).unwrap();
-    MetaProperties::new(CLUSTER, 1, Uuid::new_v4()).write(&RealDisk, &disks.dirs[1]).unwrap();
+    disks.replace_second();
     let server = disks.start("");
     assert!(disks.lies_in(1, 0) && disks.lies_in(0, 1));
     assert_eq!(values(&server, 1), ["one"]);

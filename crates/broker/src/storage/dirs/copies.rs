@@ -60,6 +60,11 @@ impl Dir {
         if found.is_empty() { None } else { found.remove(&(topic.clone(), index)) }
     }
 
+    /// Returns the future log that [`Dir::promote`] would use.
+    pub(crate) fn found_copy(&self, topic: &Arc<str>, index: i32) -> Option<PartitionDir> {
+        self.copies.lock().found.get(&(topic.clone(), index)).cloned()
+    }
+
     /// Makes an empty copy, durably.
     pub(crate) fn create_future_log(
         &self,
@@ -106,9 +111,9 @@ impl Dir {
         }
     }
 
-    /// Claims the future logs that no partition has claimed.
-    pub(crate) fn take_copies(&self) -> Vec<PartitionDir> {
-        std::mem::take(&mut self.copies.lock().found).into_values().collect()
+    /// Returns the future logs that no partition has claimed.
+    pub(crate) fn found_copies(&self) -> Vec<PartitionDir> {
+        self.copies.lock().found.values().cloned().collect()
     }
 
     /// Renames a caught-up future log to its partition's name. It is flushed and checkpointed first;
@@ -154,7 +159,7 @@ impl Dir {
 
     /// Promotes a future log whose source no longer exists, if there is one. The rest is fetched from the leader.
     pub(crate) fn promote(&self, topic: &Arc<str>, index: i32) -> Result<(), Error> {
-        let Some(copy) = self.copies.lock().found.get(&(topic.clone(), index)).cloned() else {
+        let Some(copy) = self.found_copy(topic, index) else {
             return Ok(());
         };
         let partition = PartitionDir::current(&**topic, index);

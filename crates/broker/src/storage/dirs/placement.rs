@@ -28,11 +28,14 @@ pub(crate) fn place(
     if let Some(at) = dirs.iter().position(|dir| dir.holds(topic, index)) {
         return Some(at);
     }
-    if named.is_some() {
-        return named;
-    }
-    if one_is_offline && assigned.is_some_and(|id| id != UNASSIGNED) {
+    if named.is_none() && one_is_offline && assigned.is_some_and(|id| id != UNASSIGNED) {
         return None;
+    }
+    // An empty log elsewhere would truncate what an unfinished move has saved of a lost log.
+    let copied =
+        named.into_iter().chain(0..dirs.len()).find(|&at| dirs[at].found_copy(topic, index).is_some());
+    if let Some(at) = copied.or(named) {
+        return Some(at);
     }
     // If all are cordoned, use the first online directory.
     let online = dirs.iter().position(|dir| dir.is_online()).unwrap_or(0);
