@@ -5,7 +5,7 @@
 //! that are merely unresponsive are waited for. The probes begin after the wait for the followers, which needs no controller.
 //!
 //! The steps of the controlled shutdown are in [`ottla_controller::BrokerLifecycle`]. Afterwards the broker exits as soon as
-//! no other broker lists it.
+//! no other broker lists it, and its followers have [caught up](catch_up).
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 use super::broker_liveness::connect;
 use super::heartbeats::active_peers;
-use super::{ControllerHost, STOP_MS};
+use super::{ControllerHost, STOP_MS, catch_up};
 use crate::partition::ReplicaManager;
 
 /// The interval at which the other brokers are asked whether they still list this one.
@@ -31,6 +31,10 @@ const UNLIST_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_WAIT: Duration = Duration::from_secs(20);
 /// How long the other brokers get to drop a fenced broker from their Metadata responses.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The wait for the leaders' records ends this long after the shutdown began, like a leader's wait for its followers.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// What is left of that wait at least, if the other steps have used up its time.
+const MIN_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval between probes of the other voters.
 const PROBE_INTERVAL: Duration = Duration::from_millis(40);
 /// The connect timeout of a probe. A voter that times out counts as running.
@@ -39,8 +43,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 const NO_MAJORITY_PROBES: u32 = 3;
 
 impl ControllerHost {
-    /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for 16
-    /// seconds at most. If no majority of controllers is left, it only waits for the followers. Does nothing if
+    /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for 17
+    /// seconds at most. If no majority of controllers is left, it only waits for replication. Does nothing if
     /// `controlled.shutdown.enable` is false.
     pub(crate) fn leave_cluster(self: &Arc<Self>) {
         let replicas = &self.replicas;
@@ -53,6 +57,7 @@ impl ControllerHost {
         let mut progress = self.heartbeats.progress();
         self.heartbeats.begin_shutdown();
         self.channel.spawn(async move {
+            let begun = Instant::now();
             let mut following = progress.clone();
             let majority_lost = async {
                 _ = following.wait_for(|progress| !progress.waits_for_followers).await;
@@ -70,6 +75,10 @@ impl ControllerHost {
                 () = majority_lost => {
                     info!("[BrokerLifecycleManager id={id}] skipping controlled shutdown: no majority of the controllers is running");
                 }
+            }
+            let left = CATCH_UP_TIMEOUT.saturating_sub(begun.elapsed()).max(MIN_CATCH_UP_TIMEOUT);
+            if timeout(left, catch_up::with_leaders(&leaving.replicas)).await.is_err() {
+                warn!("[BrokerLifecycleManager id={id}] failed to catch up with the partition leaders in time; records that were acknowledged with acks=1 may be lost if this broker restarts without them");
             }
             drop(leaving);
             let _ = done.send(());

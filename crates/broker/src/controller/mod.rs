@@ -20,6 +20,7 @@ mod assignments;
 mod auto_create;
 mod broker_lifecycle;
 pub(crate) mod broker_liveness;
+mod catch_up;
 mod channel;
 mod controlled_shutdown;
 mod controller_thread;

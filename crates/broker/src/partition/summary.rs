@@ -80,6 +80,9 @@ impl Summary {
     }
 
     pub(super) fn update(&mut self, replica: &Replica) {
+        if replica.leader().is_none() {
+            self.acknowledged_end = 0;
+        }
         let Some(log) = replica.log() else { return self.role = Role::Closed };
         self.role = match (replica.leader(), replica.follower()) {
             (Some(leader), _) => {
@@ -90,9 +93,6 @@ impl Summary {
             }
             _ => Role::Idle,
         };
-        if replica.leader().is_none() {
-            self.acknowledged_end = 0;
-        }
         (self.log_start, self.log_end) = (log.log_start(), log.log_end());
         (self.tier_hold, self.lacks_remote_epochs) = (replica.tier_hold(), log.lacks_remote_epochs());
         self.local_start = log.is_tiered().then(|| log.local_log_start());
@@ -157,6 +157,10 @@ impl Partition {
 
     pub(crate) fn log_start(&self) -> i64 {
         self.summary.lock().log_start
+    }
+
+    pub(crate) fn log_end(&self) -> i64 {
+        self.summary.lock().log_end
     }
 
     pub(crate) fn high_watermark(&self) -> i64 {

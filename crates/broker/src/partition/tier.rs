@@ -114,10 +114,6 @@ impl Partition {
         self.summary.lock().local_start
     }
 
-    pub(crate) fn log_end(&self) -> i64 {
-        self.summary.lock().log_end
-    }
-
     pub(crate) fn tier_hold(&self) -> TierHold {
         self.summary.lock().tier_hold
     }
