@@ -29,6 +29,12 @@ pub trait ReplicaOwner {
 
     /// Returns the wall-clock time in milliseconds since the Unix epoch.
     fn wall_ms(&self) -> i64;
+
+    /// Returns whether every replica of the partition is known to be in the ISR. Otherwise tombstones and transaction markers do
+    /// not expire: a replica that missed them would keep deleted values, and end its open transactions with later markers.
+    fn is_fully_replicated(&self) -> bool {
+        true
+    }
 }
 
 /// The compaction work that a log has pending (Kafka's `LogToClean`).
@@ -124,6 +130,10 @@ impl Cleaning {
             Some(log.begin_compaction(&rules, now_ms).map(|begun| begun.map(|it| (Box::new(it), from))))
         };
         self.begun = owner.lend(begin).flatten().transpose()?.flatten();
+        // Only now, because the high watermark may have passed a replica that has just left the ISR.
+        if let Some((compaction, _)) = self.begun.as_mut().filter(|_| !owner.is_fully_replicated()) {
+            compaction.keep_expired();
+        }
         Ok(if self.begun.is_some() { CleaningStep::GoesOn } else { CleaningStep::Stopped })
     }
 }

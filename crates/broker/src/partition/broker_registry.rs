@@ -220,6 +220,13 @@ impl BrokerRegistry {
         Some(partition.isr.contains(&self.node_id) || partition.elr().contains(&self.node_id))
     }
 
+    /// Returns whether the metadata is current, and has all replicas of a partition in its ISR.
+    pub(super) fn is_fully_replicated(&self, topic_id: Uuid, index: i32) -> bool {
+        let topics = self.has_current_metadata().then(|| self.topics.load());
+        let partition = topics.as_ref().and_then(|topics| topics.by_id(topic_id)?.partition(index));
+        partition.is_some_and(|it| it.isr.len() == it.replicas.len())
+    }
+
     pub(crate) fn can_import(&self, id: BrokerId) -> bool {
         self.brokers.load().get(&id).is_some_and(|known| known.can_import)
     }

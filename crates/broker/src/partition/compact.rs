@@ -43,6 +43,10 @@ impl ReplicaOwner for CleanerAccess<'_> {
     fn wall_ms(&self) -> i64 {
         wall_ms()
     }
+
+    fn is_fully_replicated(&self) -> bool {
+        self.partition.brokers.is_fully_replicated(self.partition.topic_id, self.partition.index)
+    }
 }
 
 impl Partition {

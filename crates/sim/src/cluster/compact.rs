@@ -34,6 +34,11 @@ impl ReplicaOwner for CompactedReplica<'_> {
     fn wall_ms(&self) -> i64 {
         self.wall_ms
     }
+
+    fn is_fully_replicated(&self) -> bool {
+        let partition = self.process.image.topics.by_id(self.key.0).and_then(|it| it.partition(self.key.1));
+        self.process.has_current_metadata && partition.is_some_and(|it| it.isr.len() == it.replicas.len())
+    }
 }
 
 impl World {

@@ -188,6 +188,7 @@ impl Log {
             config: self.config.clone(),
             now_ms,
             delete_retention_ms: rules.delete_retention_ms,
+            keeps_expired: false,
             sources: sources.collect(),
             dirty,
             first_dirty,

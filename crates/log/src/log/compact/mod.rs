@@ -175,6 +175,7 @@ pub struct Compaction {
     config: Arc<LogConfig>,
     now_ms: i64,
     delete_retention_ms: i64,
+    keeps_expired: bool,
     /// The cleanable segments, starting with the log's first.
     sources: Vec<Source>,
     /// The index in `sources` of the segment with the first dirty offset.
@@ -229,6 +230,12 @@ struct LastOfProducer {
 }
 
 impl Compaction {
+    /// Keeps tombstones and transaction markers beyond their delete horizon, for a replica that has yet to fetch them. Call this
+    /// before the first step.
+    pub fn keep_expired(&mut self) {
+        self.keeps_expired = true;
+    }
+
     /// Runs the next step, blocking on disk I/O. The first call also builds the offset map.
     ///
     /// # Errors

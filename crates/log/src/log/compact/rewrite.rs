@@ -132,7 +132,9 @@ impl Compaction {
     /// Whether to keep magic 0 and 1 tombstones. They have no delete horizon, so they expire by their
     /// segment's modification time.
     fn keeps_old_tombstones(&self, source: &Source) -> Result<bool, Error> {
-        let Some(last_clean) = self.dirty.checked_sub(1) else { return Ok(true) };
+        let Some(last_clean) = self.dirty.checked_sub(1).filter(|_| !self.keeps_expired) else {
+            return Ok(true);
+        };
         let horizon = self.modified_ms(&self.sources[last_clean])?.saturating_sub(self.delete_retention_ms);
         Ok(self.modified_ms(source)? > horizon)
     }
@@ -174,7 +176,9 @@ impl Compaction {
             // Whether to discard the whole batch, and whether to keep its tombstones.
             let (discard, tombstones) = match &entry {
                 Entry::Batch(batch) => {
-                    let passed = batch.delete_horizon().is_some_and(|horizon| horizon <= now_ms)
+                    let passed = batch
+                        .delete_horizon()
+                        .is_some_and(|horizon| horizon <= now_ms && !self.keeps_expired)
                         || mutant::is("tombstone-too-early");
                     if !batch.is_control() {
                         (transactions.data(batch), !passed)

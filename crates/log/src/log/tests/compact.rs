@@ -8,7 +8,7 @@ mod power;
 mod transactions;
 
 use super::*;
-use crate::{CompactionCounts, CompactionRules, CompactionStep, Compactor, Dirtiness};
+use crate::{Compaction, CompactionCounts, CompactionRules, CompactionStep, Compactor, Dirtiness};
 
 /// Compacts regardless of the dirty ratio.
 const RULES: CompactionRules = CompactionRules {
@@ -83,9 +83,17 @@ fn try_compact(
         let flushed = work.run()?;
         log.flushed(&flushed, now_ms);
     }
-    let Some(mut compaction) = log.begin_compaction(rules, now_ms)? else {
+    let Some(compaction) = log.begin_compaction(rules, now_ms)? else {
         return Ok(CompactionCounts::default());
     };
+    complete(log, compaction, tools)
+}
+
+fn complete(
+    log: &mut Log,
+    mut compaction: Compaction,
+    tools: &mut Compactor,
+) -> Result<CompactionCounts, Error> {
     loop {
         match compaction.step(tools, &mut |_| true)? {
             CompactionStep::Rewritten(rewritten) => {

@@ -24,7 +24,7 @@ exemptions! {
     LostSequences: "24, 25", "A producer that wrote before an unclean election which lost records may get a sequence error, or continue after the gap if its earlier batches were deleted.";
     DeletedBatch: "24, 25", "A leader that never had one of a producer's last five batches, because it was deleted, may store a retry of a deleted batch or reject that producer's sequence. No log has both copies.";
     LostCoordinatorState: "24, 27-29, 33, 34, 37", "Once an unclean election has lost records, or brought back truncated ones, the groups on that partition are not checked. Nor are transactions, their producer ids and share groups, whose state spans all partitions.";
-    ExpiredTombstone: "40", "A replica or reader that is away for longer than `delete.retention.ms` may miss a tombstone.";
+    ExpiredTombstone: "40", "A replica may miss a tombstone that another one has removed while its metadata showed a full ISR. This is an open bug.";
     DeposedController: "57", "With several controllers, a fenced leader may acknowledge `acks=1` records, because the simulator's short sessions can expire while a deposed controller still renews leases.";
     LostRemoteEpochs: "51, 52, 54", "A replica that has lost its leader epochs keeps its remote records, but does not serve them until the epochs are restored. After an unclean election that may be impossible, and the operator deletes them.";
     LostJournal: "55", "An upload whose journal is lost with its disk may leave objects.";

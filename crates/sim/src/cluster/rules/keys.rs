@@ -80,7 +80,7 @@ impl Keys {
     }
 
     /// Checks that this log has, for every key, the last value committed below `to` or a newer one. With
-    /// `may_miss`, tombstones can expire while a replica is offline, so it may keep deleted values.
+    /// `may_miss`, tombstones expire, and the exemption `ExpiredTombstone` applies.
     ///
     /// Returns the offsets of the visible tombstones.
     pub fn are_in(&self, log: &Log, to: i64, may_miss: bool, whose: &str) -> BTreeSet<i64> {

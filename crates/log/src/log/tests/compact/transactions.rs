@@ -51,6 +51,11 @@ fn aborted_records_are_removed_before_their_marker() {
     assert_eq!(again(&mut log, NOW + 5)[2], "3! x1 until 1005");
     assert_eq!(log.aborted_transactions(0, 10).unwrap(), []);
     assert_eq!(again(&mut log, NOW + 1004)[2], "3! x1 until 1005");
+    log.set_first_dirty(0);
+    let mut compaction = log.begin_compaction(&RULES, NOW + 1005).unwrap().unwrap();
+    compaction.keep_expired();
+    complete(&mut log, compaction, &mut Compactor::new(1000, 0.9, 1)).unwrap();
+    assert_eq!(batches(&log)[2], "3! x1 until 1005", "a replica has yet to fetch it");
     assert_eq!(again(&mut log, NOW + 1005), ["0 x1", "2 x1", "4! x1", "5 x1", "6! x1"]);
 }
 
