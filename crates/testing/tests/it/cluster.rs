@@ -23,6 +23,10 @@ async fn send(servers: &str, value: &str) -> Result<()> {
 }
 
 async fn send_with_acks(servers: &str, value: &str, acks: &str) -> Result<()> {
+    send_record(servers, None, Some(value), acks).await
+}
+
+async fn send_record(servers: &str, key: Option<&str>, value: Option<&str>, acks: &str) -> Result<()> {
     // Short timeouts, so that the client soon gives up on a paused node and tries another.
     let properties = Properties::new()
         .with("acks", acks)
@@ -30,7 +34,8 @@ async fn send_with_acks(servers: &str, value: &str, acks: &str) -> Result<()> {
         .with("socket.connection.setup.timeout.ms", "1000");
     let client = ottla_client::Cluster::connect(servers, &properties).await?;
     let producer = Producer::new(client, &properties).await?;
-    let record = ToSend { topic: TOPIC, value: Some(value.as_bytes()), ..Default::default() };
+    let [key, value] = [key, value].map(|text| text.map(str::as_bytes));
+    let record = ToSend { topic: TOPIC, key, value, ..Default::default() };
     producer.send(&record).await?.await?;
     producer.close(LIMIT).await;
     Ok(())
@@ -145,6 +150,72 @@ fn a_controlled_shutdown_without_a_quorum_still_waits_for_the_followers() -> Res
     cluster.stop(leader)?;
     assert!(begun.elapsed() > Duration::from_secs(9), "it stopped after {:?}", begun.elapsed());
     Ok(())
+}
+
+/// Returns whether a file of a node's replica has the text, or is being replaced.
+fn stores(cluster: &Cluster, id: i32, text: &str) -> bool {
+    let files = std::fs::read_dir(cluster.dir().join(format!("node-{id}/data/{TOPIC}-0"))).unwrap();
+    let mut logs = files
+        .map(|it| it.unwrap().path())
+        .filter(|it| it.extension().is_some_and(|it| it == "log" || it == "swap"));
+    logs.any(|path| std::fs::read(path).map_or(true, |bytes| String::from_utf8_lossy(&bytes).contains(text)))
+}
+
+#[test]
+fn a_stopping_follower_that_can_be_elected_catches_up_first() -> Result<()> {
+    // The followers get their records late, and stay eligible leader replicas.
+    let cluster = Cluster::builder()
+        .nodes(3)
+        .property("min.insync.replicas", 3)
+        .property("replica.fetch.min.bytes", 1_000_000)
+        .property("replica.fetch.wait.max.ms", 4_000)
+        .property("broker.heartbeat.interval.ms", 100)
+        .start()?;
+    let put = |value: &str| run(send_with_acks(&cluster.bootstrap_servers(), value, "1"));
+    put("first")?;
+    let follower = until(&cluster, 1, "a leader", |view| Some(view.partition(TOPIC, 0)?.leader % 3 + 1))?;
+    until(&cluster, follower, "the topic is known", |view| view.partition(TOPIC, 0).map(drop))?;
+    let mut values = (0..10).map(|round| format!("acknowledged-{round}"));
+    let lacking = values.find(|value| {
+        put(value).unwrap();
+        std::thread::sleep(Duration::from_millis(300));
+        !stores(&cluster, follower, value)
+    });
+    cluster.stop(follower)?;
+    assert!(stores(&cluster, follower, &lacking.ok_or("the follower never lags")?));
+    Ok(())
+}
+
+#[test]
+fn a_tombstone_does_not_expire_while_a_replica_is_away() -> Result<()> {
+    let cluster = Cluster::builder()
+        .nodes(3)
+        .property("log.cleanup.policy", "compact")
+        .property("log.cleaner.backoff.ms", 20)
+        .property("log.cleaner.max.compaction.lag.ms", 50)
+        .property("log.cleaner.delete.retention.ms", 0)
+        .start()?;
+    let servers = cluster.bootstrap_servers();
+    let put = |key: &str, value: Option<&str>| run(send_record(&servers, Some(key), value, "all"));
+    let compact_away = |id: i32, text: &str| {
+        until(&cluster, id, &format!("{text} is compacted away"), |_| {
+            put("other", Some("filler")).ok().filter(|()| !stores(&cluster, id, text))
+        })
+    };
+    put("deleted-key", Some("deleted-value"))?;
+    let leader = until(&cluster, 1, "a leader", |view| Some(view.partition(TOPIC, 0)?.leader))?;
+    let follower = leader % 3 + 1;
+    cluster.stop(follower)?;
+    assert!(stores(&cluster, follower, "deleted-value"));
+    put("deleted-key", None)?;
+    // The first compaction sets the delete horizon.
+    for _ in 0..3 {
+        put("other", Some("replaced"))?;
+        compact_away(leader, "replaced")?;
+    }
+    cluster.restart(follower)?;
+    compact_away(follower, "deleted-value")?;
+    compact_away(leader, "deleted-key")
 }
 
 #[test]
