@@ -86,14 +86,16 @@ fn executables(arguments: &[&str], word: Option<&str>) -> Result<Vec<(String, Co
 /// Runs a test executable and returns the number of passed tests. An error contains everything but the passing tests.
 fn supervise(command: Command, limit: Duration) -> Result<usize> {
     let (mut child, lines) = pool::spawn_merged(command)?;
-    let (mut passed, mut shown) = (0, String::new());
+    let (mut passed, mut shown) = (None, String::new());
     let mut slow: HashMap<String, Instant> = HashMap::new();
-    let mut last_output = Instant::now();
+    let (mut last_output, mut exited) = (Instant::now(), None);
     loop {
         match lines.recv_timeout(Duration::from_millis(100)) {
             Ok(line) => {
                 last_output = Instant::now();
-                passed += passed_in(&line).unwrap_or(0);
+                if let Some(count) = passed_in(&line) {
+                    *passed.get_or_insert(0) += count;
+                }
                 let test = line.strip_prefix("test ").unwrap_or_default();
                 if let Some((name, _)) = test.split_once(" has been running for over") {
                     slow.insert(name.to_owned(), last_output);
@@ -106,7 +108,8 @@ fn supervise(command: Command, limit: Duration) -> Result<usize> {
             }
             // A process that a test left behind may keep the pipe open.
             Err(RecvTimeoutError::Timeout)
-                if last_output.elapsed() > pool::LAST_OUTPUT && child.try_wait()?.is_some() =>
+                if child.try_wait()?.is_some()
+                    && exited.get_or_insert_with(Instant::now).elapsed() > pool::LAST_OUTPUT =>
             {
                 break;
             }
@@ -122,7 +125,7 @@ fn supervise(command: Command, limit: Duration) -> Result<usize> {
     }
     let status = child.wait()?;
     ensure!(status.success(), "{status}{shown}");
-    Ok(passed)
+    passed.with_context(|| format!("it has exited without a test result{shown}"))
 }
 
 /// Parses `test result: ok. 12 passed; 0 failed; ...`.
@@ -145,6 +148,12 @@ mod tests {
         let script =
             "echo 'test result: ok. 31 passed; 0 failed'; echo 'test result: ok. 2 passed; 0 failed'";
         assert_eq!(harness(script, LIMIT).unwrap(), 33);
+    }
+
+    #[test]
+    fn an_exit_without_a_result_is_a_failure() {
+        assert!(harness("echo 'test a ... ok'", LIMIT).is_err());
+        assert_eq!(harness("echo 'test result: ok. 0 passed; 0 failed'", LIMIT).unwrap(), 0);
     }
 
     #[test]
