@@ -102,7 +102,7 @@ impl Compaction {
         let mut transactions = std::mem::take(&mut self.transactions);
         let mut modified_ms = 0;
         for source in &sources {
-            modified_ms = self.modified_ms(source)?;
+            modified_ms = self.modified_ms(source)?.unwrap_or(self.now_ms);
             let sink = Sink::Output(&mut output);
             match self.filter_source(source, covered, &mut transactions, sink, compactor, throttle)? {
                 FilterOutcome::Complete(counts) => self.counts = counts,
@@ -123,20 +123,21 @@ impl Compaction {
             && self.aborted.iter().all(|aborted| aborted.key != source.key)
     }
 
-    fn modified_ms(&self, source: &Source) -> Result<i64, Error> {
+    /// Returns `None` if the file is gone, for example because this compaction has merged it into another.
+    fn modified_ms(&self, source: &Source) -> Result<Option<i64>, Error> {
         let path = self.files(source.base, source.key).path_of(FileKind::Log);
         let stat = self.dir.disk().stat(&path).map_err(|error| Error::io("stat", &path, error))?;
-        Ok(stat.map_or(0, |stat| stat.modified_ms))
+        Ok(stat.map(|stat| stat.modified_ms))
     }
 
     /// Whether to keep magic 0 and 1 tombstones. They have no delete horizon, so they expire by their
-    /// segment's modification time.
+    /// segment's modification time, and stay if that is unknown.
     fn keeps_old_tombstones(&self, source: &Source) -> Result<bool, Error> {
         let Some(last_clean) = self.dirty.checked_sub(1).filter(|_| !self.keeps_expired) else {
             return Ok(true);
         };
-        let horizon = self.modified_ms(&self.sources[last_clean])?.saturating_sub(self.delete_retention_ms);
-        Ok(self.modified_ms(source)? > horizon)
+        let times = self.modified_ms(source)?.zip(self.modified_ms(&self.sources[last_clean])?);
+        Ok(times.is_none_or(|(own, clean)| own > clean.saturating_sub(self.delete_retention_ms)))
     }
 
     /// Filters one segment into `sink`.

@@ -60,8 +60,11 @@ fn complete(log: &mut Log, modified_ms: i64) {
     std::fs::File::options().write(true).open(file).unwrap().set_modified(modified).unwrap();
 }
 
-#[test]
-fn legacy_messages_are_compacted_and_tombstones_expire_by_segment_age() {
+/// The first segment of [`legacy_log`] after a compaction that keeps the tombstone.
+const KEPT: [&str; 4] = ["1 b=1 (0)", "3 a= (1)", "4 c=2 (2)", "6 e=1 (2)"];
+
+/// Returns a log with one segment of old messages, last modified at `NOW`.
+fn legacy_log() -> (tempfile::TempDir, Log) {
     let temp = tempfile::tempdir().unwrap();
     let options = DirOptions {
         disk: Arc::new(RealDisk),
@@ -81,15 +84,50 @@ fn legacy_messages_are_compacted_and_tombstones_expire_by_segment_age() {
     ];
     log.append_as_follower(NOW, 0, &old.concat()).unwrap();
     complete(&mut log, NOW);
-    // Add a segment too large to be merged with another, and compact much later.
-    let mut go_on = |key: &str, modified_ms| {
-        put(&mut log, &[(key, &"x".repeat(450))]);
-        complete(&mut log, modified_ms);
-        compact(&mut log, NOW + 1_000_000);
-        first_segment(&log)
-    };
-    let kept = ["1 b=1 (0)", "3 a= (1)", "4 c=2 (2)", "6 e=1 (2)"];
-    assert_eq!(go_on("d", NOW + 999), kept, "only messages that lose a record become magic 2");
-    assert_eq!(go_on("f", NOW + 1000), kept, "the last compacted segment is not delete.retention.ms younger");
+    (temp, log)
+}
+
+/// Adds a segment that is too large to be merged with another.
+fn add_segment(log: &mut Log, key: &str, modified_ms: i64) {
+    put(log, &[(key, &"x".repeat(450))]);
+    complete(log, modified_ms);
+}
+
+/// Adds a segment, compacts much later, and returns the first segment.
+fn add_and_compact(log: &mut Log, key: &str, modified_ms: i64) -> Vec<String> {
+    add_segment(log, key, modified_ms);
+    compact(log, NOW + 1_000_000);
+    first_segment(log)
+}
+
+#[test]
+fn legacy_messages_are_compacted_and_tombstones_expire_by_segment_age() {
+    let (_temp, mut log) = legacy_log();
+    let mut go_on = |key, modified_ms| add_and_compact(&mut log, key, modified_ms);
+    assert_eq!(go_on("d", NOW + 999), KEPT, "only messages that lose a record become magic 2");
+    assert_eq!(go_on("f", NOW + 1000), KEPT, "the last compacted segment is not delete.retention.ms younger");
     assert_eq!(go_on("b", NOW + 1001), ["4 c=2 (2)", "6 e=1 (2)"], "now it is");
+}
+
+#[test]
+fn legacy_tombstone_stays_if_its_segment_has_no_modification_time() {
+    let (_temp, mut log) = legacy_log();
+    assert_eq!(add_and_compact(&mut log, "d", NOW + 1), KEPT);
+    // The log still reads the segment through its open file.
+    std::fs::remove_file(log.path.join("00000000000000000000.log")).unwrap();
+    assert_eq!(add_and_compact(&mut log, "f", NOW + 2), KEPT);
+}
+
+#[test]
+fn expired_legacy_tombstone_stays_for_a_replica_that_is_behind() {
+    let (_temp, mut log) = legacy_log();
+    assert_eq!(add_and_compact(&mut log, "d", NOW + 5000), KEPT);
+    add_segment(&mut log, "f", NOW + 5000);
+    let flushed = log.flush_work_for_rolled_segments().unwrap().unwrap().run().unwrap();
+    log.flushed(&flushed, NOW);
+    let mut compaction = log.begin_compaction(&RULES, NOW + 1_000_000).unwrap().unwrap();
+    compaction.keep_expired();
+    super::complete(&mut log, compaction, &mut Compactor::new(1000, 0.9, 1)).unwrap();
+    assert_eq!(first_segment(&log), KEPT);
+    assert_eq!(add_and_compact(&mut log, "g", NOW + 5000), ["1 b=1 (0)", "4 c=2 (2)", "6 e=1 (2)"]);
 }
