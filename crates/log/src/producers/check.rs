@@ -182,12 +182,12 @@ impl Producers {
         }
         if origin == Origin::Client {
             let first = batch.base_sequence;
-            let lowest = self.verifications.lowest_sequence(batch.producer_id);
-            // With transaction version 2, an unknown producer must start at sequence 0. No batch may overtake
-            // the first one while it is being verified.
-            let too_high = lowest.is_some_and(|(lowest, starts_at_zero)| {
-                first > lowest || (starts_at_zero && !known && first != 0)
-            });
+            // An unknown producer's first batch may not be overtaken while it is being verified, and starts at sequence 0 with
+            // transaction version 2. A known producer has its last sequence, and its verification may be left from a late batch.
+            let lowest = self.verifications.lowest_sequence(batch.producer_id, batch.producer_epoch);
+            let too_high = !known
+                && lowest
+                    .is_some_and(|(lowest, starts_at_zero)| first > lowest || (starts_at_zero && first != 0));
             if too_high || !follows(entry, batch.producer_epoch, first) {
                 return Err(AppendError::OutOfOrderSequence {
                     producer_id: batch.producer_id,

@@ -58,6 +58,7 @@ impl Verifications {
             } else if epoch > known.epoch {
                 known.epoch = epoch;
                 known.lowest_sequence = sequence;
+                known.supports_epoch_bump = supports_epoch_bump;
             }
             return known.guard;
         }
@@ -82,9 +83,14 @@ impl Verifications {
         guard.is_some() && self.find(producer_id).map(|known| known.guard) == guard
     }
 
-    /// The lowest sequence seen, and whether the producer has to begin at 0.
-    pub(super) fn lowest_sequence(&self, producer_id: ProducerId) -> Option<(Sequence, bool)> {
-        self.find(producer_id).map(|known| (known.lowest_sequence, known.supports_epoch_bump))
+    /// The lowest sequence seen in this epoch, and whether the producer has to begin at 0.
+    pub(super) fn lowest_sequence(
+        &self,
+        producer_id: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Option<(Sequence, bool)> {
+        let known = self.find(producer_id).filter(|known| known.epoch == epoch)?;
+        Some((known.lowest_sequence, known.supports_epoch_bump))
     }
 
     /// Ends a verification after a transactional batch is written. If the producer bumps its epoch with each

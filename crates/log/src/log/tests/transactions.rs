@@ -10,6 +10,16 @@ fn as_coordinator(log: &mut Log, version: i16, bytes: &[u8]) -> Result<Appended,
     log.append_as_leader(&append, &[accepted(bytes)])
 }
 
+fn with_guard(
+    log: &mut Log,
+    guard: Option<crate::VerificationGuard>,
+    bytes: &[u8],
+) -> Result<Appended, AppendError> {
+    let transaction = Transaction { guard, version: 0, verify: true };
+    let append = LeaderAppend { transaction, ..LeaderAppend::from_client(NOW, 0) };
+    log.append_as_leader(&append, &[accepted(bytes)])
+}
+
 fn log() -> Log {
     Bench::new(LogConfig::default()).create()
 }
@@ -149,11 +159,7 @@ fn invalid_transactional_appends_are_rejected() {
 #[test]
 fn a_transaction_begins_only_with_its_own_verification() {
     let mut log = log();
-    let append = |log: &mut Log, guard, bytes: &[u8]| {
-        let transaction = Transaction { guard, version: 0, verify: true };
-        let append = LeaderAppend { transaction, ..LeaderAppend::from_client(NOW, 0) };
-        log.append_as_leader(&append, &[accepted(bytes)])
-    };
+    let append = with_guard;
     let first = transactional(1, 0, 0, 2);
     let refused = append(&mut log, None, &first).unwrap_err();
     assert!(matches!(refused, AppendError::InvalidTxnState { .. }), "{refused}");
@@ -176,6 +182,31 @@ fn a_transaction_begins_only_with_its_own_verification() {
     assert!(matches!(overtaking, AppendError::OutOfOrderSequence { .. }), "{overtaking}");
     append(&mut log, guard, &transactional(9, 0, 0, 5)).unwrap();
     append(&mut log, None, &transactional(9, 0, 5, 1)).unwrap();
+}
+
+#[test]
+fn the_failed_verification_of_a_late_batch_does_not_block_the_producer() {
+    let mut log = log();
+    let guard = log.begin_verification(NOW, 1, 0, 5, false);
+    with_guard(&mut log, guard, &transactional(1, 5, 0, 2)).unwrap();
+    // A fenced instance sends a batch.
+    assert!(log.begin_verification(NOW, 1, 0, 4, true).is_some());
+    with_guard(&mut log, None, &transactional(1, 5, 2, 1)).unwrap();
+    as_coordinator(&mut log, 0, &marker(1, 5, true, 0)).unwrap();
+    // A retry arrives after its transaction has ended.
+    assert!(log.begin_verification(NOW, 1, 2, 5, false).is_some());
+    let guard = log.begin_verification(NOW, 1, 3, 5, false);
+    with_guard(&mut log, guard, &transactional(1, 5, 3, 1)).unwrap();
+}
+
+#[test]
+fn a_marker_ends_the_verification_of_an_older_client_that_replaced_a_newer_one() {
+    let mut log = log();
+    assert!(log.begin_verification(NOW, 1, 0, 4, true).is_some());
+    let guard = log.begin_verification(NOW, 1, 0, 5, false);
+    as_coordinator(&mut log, 0, &marker(1, 5, false, 0)).unwrap();
+    let late = with_guard(&mut log, guard, &transactional(1, 5, 0, 1)).unwrap_err();
+    assert!(matches!(late, AppendError::InvalidTxnState { .. }), "{late}");
 }
 
 #[test]
