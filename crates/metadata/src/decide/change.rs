@@ -165,27 +165,38 @@ impl<'a> ChangeBuilder<'a> {
         if !self.elr_enabled || !self.elr.is_empty() || !self.isr.is_empty() {
             return None;
         }
-        if let Some(heir) = self.heir() {
-            return self.is_acceptable(heir).then_some(heir);
-        }
-        match self.partition.last_known_elr() {
-            // A reassignment may have removed it.
-            &[last] if self.replicas.contains(&last) && self.is_acceptable(last) => Some(last),
-            _ => None,
-        }
+        self.successors().first().copied().filter(|&first| self.is_acceptable(first))
     }
 
-    /// Returns the replica that takes the last known leader's place, if that one is moving from a lost disk to a new one. Its
-    /// empty log would make the other replicas truncate theirs.
-    fn heir(&self) -> Option<i32> {
-        let &[last] = self.partition.last_known_elr() else { return None };
-        let (before, now) = (self.partition.directory(last)?, *self.directories.get(&last)?);
-        let broker = self.view.image.broker(last)?;
-        if broker.has_online_dir(before) || !broker.has_online_dir(now) {
-            return None;
+    /// Returns whether this change moves a replica from a lost disk to a new one.
+    fn is_emptied(&self, replica: i32) -> bool {
+        let directories = self.partition.directory(replica).zip(self.directories.get(&replica));
+        let found = self.view.image.broker(replica).zip(directories);
+        found.is_some_and(|(broker, (before, &now))| {
+            !broker.has_online_dir(before) && broker.has_online_dir(now)
+        })
+    }
+
+    /// Returns the next `last_known_elr`, whose first replica is elected once the ISR and ELR are empty. That is the last known
+    /// leader alone, until a replica gets a new disk. From then on it lists the replicas that still have their logs, because an
+    /// empty leader would make them truncate.
+    fn successors(&self) -> Vec<i32> {
+        let known = self.partition.last_known_elr();
+        let mut successors: Vec<i32> =
+            known.iter().copied().filter(|id| self.replicas.contains(id)).collect();
+        if let &[last] = known
+            && self.replicas.iter().any(|&id| self.is_emptied(id))
+        {
+            successors.clone_from(&self.replicas);
+            // The ELR has every committed record, and a replica that is being added may have none.
+            successors.sort_by_key(|id| {
+                (*id != last, !self.elr.contains(id), self.adding.contains(id), !self.is_acceptable(*id))
+            });
         }
-        let mut others = self.replicas.iter().copied().filter(|&replica| replica != last);
-        others.clone().find(|&replica| self.is_acceptable(replica)).or_else(|| others.next())
+        if successors.len() > 1 {
+            successors.retain(|&id| !self.is_emptied(id));
+        }
+        successors
     }
 
     /// Elects the partition leader (Kafka's `PartitionChangeBuilder.electLeader`), trying a clean election
@@ -358,25 +369,20 @@ impl<'a> ChangeBuilder<'a> {
             }
             return;
         }
-        let known = self.partition.last_known_elr();
-        let gone = known.iter().any(|broker| !self.replicas.contains(broker));
-        if record.leader == NO_LEADER && (known.is_empty() || gone) {
+        let mut next = if record.leader >= 0 { Vec::new() } else { self.successors() };
+        if record.leader == NO_LEADER && next.is_empty() {
             let last = Some(self.partition.leader).filter(|leader| self.replicas.contains(leader));
-            let last: Vec<i32> = last.or_else(|| self.fallback_leader()).into_iter().collect();
-            record.last_known_elr = Some(last).filter(|last| last[..] != *known);
-        } else if !known.is_empty() && (record.leader >= 0 || gone) {
-            record.last_known_elr = Some(Vec::new());
-        } else if let Some(heir) = self.heir() {
-            record.last_known_elr = Some(vec![heir]);
+            next.extend(last.or_else(|| self.fallback_leader()));
         }
+        record.last_known_elr = Some(next).filter(|next| next[..] != *self.partition.last_known_elr());
     }
 
-    /// Returns the replica to record as last known leader when the real one was reassigned away and no
-    /// replica has every record: the first replica, if unclean election is allowed. Apache Kafka adds it to
-    /// the ISR instead.
+    /// Returns the replica to record as last known leader when the real one was reassigned away: one in the ELR, which may yet
+    /// return from an unclean shutdown. If no replica has every record, it is the first replica, if unclean election is allowed.
+    /// Apache Kafka adds that one to the ISR instead.
     fn fallback_leader(&self) -> Option<i32> {
-        let is_lost = self.isr.is_empty() && self.elr.is_empty() && self.election == Election::Unclean;
-        self.replicas.first().copied().filter(|_| is_lost)
+        let is_lost = self.isr.is_empty() && self.election == Election::Unclean;
+        self.elr.first().or(self.replicas.first().filter(|_| is_lost)).copied()
     }
 
     fn set_assignment(&self, record: &mut PartitionChangeRecord) {

@@ -5,6 +5,7 @@ mod apache_log;
 mod controlled_shutdown;
 mod imports;
 mod many_nodes;
+mod new_disks;
 mod older_releases;
 mod random_walk;
 mod security;

@@ -30,12 +30,12 @@ fn alter_as(
     response.topics.remove(0).partitions.remove(0)
 }
 
-fn alter(cluster: &mut Cluster, topic: &str, isr: &[i32]) -> Altered {
+pub(crate) fn alter(cluster: &mut Cluster, topic: &str, isr: &[i32]) -> Altered {
     let leader = cluster.partition(topic, 0).leader;
     alter_as(cluster, leader, topic, isr, |_| {})
 }
 
-fn reassign(
+pub(crate) fn reassign(
     cluster: &mut Cluster,
     topic: &str,
     replicas: Option<&[i32]>,
@@ -53,7 +53,7 @@ fn reassign(
 }
 
 /// Reports that a broker's replica of partition 0 is in the directory `id`.
-fn assign_dir(
+pub(crate) fn assign_dir(
     cluster: &mut Cluster,
     broker_id: i32,
     topic_id: Uuid,
@@ -519,7 +519,7 @@ fn a_new_controller_gives_every_broker_a_full_session() {
 }
 
 /// Registers a new incarnation of broker 2 from another process, and returns the error code.
-fn registers_again(cluster: &mut Cluster, life: u32, dir: Uuid) -> i16 {
+pub(crate) fn registers_again(cluster: &mut Cluster, life: u32, dir: Uuid) -> i16 {
     let mut next_life = cluster.registration(2);
     next_life.incarnation_id = incarnation(2, life);
     next_life.log_dirs = vec![dir];
@@ -686,42 +686,5 @@ fn restart_within_the_session_keeps_the_broker_advertised() {
     }
     assert_eq!(shown(&cluster), [1, 3]);
     assert!(cluster.alive(2) && cluster.image().is_active(2));
-    cluster.check();
-}
-
-/// Broker 2 reports its replica in another directory.
-fn report_new_disk(cluster: &mut Cluster, topic_id: Uuid) {
-    assert_eq!(assign_dir(cluster, 2, topic_id, directory(2, 7)).error_code, 0);
-}
-
-#[test]
-fn the_only_replica_leads_from_a_new_disk() {
-    for elr in [false, true] {
-        let mut cluster = if elr { Cluster::latest() } else { Cluster::at(20) };
-        assert_eq!(cluster.image().features.elr_enabled(), elr);
-        cluster.start(&[1, 2]);
-        let topic_id = cluster.create_on("t", &[&[2]], &[]);
-        cluster.expire_except(&[1]);
-        assert_eq!(registers_again(&mut cluster, 2, directory(2, 7)), 0);
-        assert!(cluster.alive(2));
-        assert_eq!(cluster.partition("t", 0).leader, NO_LEADER, "its disk is not there");
-        report_new_disk(&mut cluster, topic_id);
-        assert_eq!(cluster.partition("t", 0).leader, 2, "ELR {elr}");
-        cluster.check();
-    }
-}
-
-#[test]
-fn a_last_leader_with_a_new_disk_yields_to_a_replica_that_has_its_log() {
-    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
-    let topic_id = cluster.create_on("t", &[&[2, 3]], &[]);
-    cluster.expire_except(&[1, 2]);
-    cluster.expire_except(&[1]);
-    assert_eq!(registers_again(&mut cluster, 2, directory(2, 7)), 0);
-    assert!(cluster.alive(2));
-    report_new_disk(&mut cluster, topic_id);
-    assert_eq!(cluster.state("t").0, None);
-    assert!(cluster.alive(3));
-    assert_eq!(cluster.state("t").0, Some(3));
     cluster.check();
 }
