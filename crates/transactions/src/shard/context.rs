@@ -83,7 +83,8 @@ impl ShardContext {
             writes: BTreeMap::new(),
             fresh: None,
             issued: 0,
-            marks: 0,
+            // A late result for an earlier shard of this partition must not match the markers of this one.
+            marks: u64::from(coordinator_epoch.unsigned_abs()) << 32,
             checks_aborts: false,
         }
     }

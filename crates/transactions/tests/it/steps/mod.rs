@@ -245,6 +245,24 @@ fn markers_are_retried_until_all_are_written() {
 }
 
 #[test]
+fn a_late_result_for_an_earlier_shard_does_not_complete_another_transaction() {
+    let mut stage = Stage::new(Config::default());
+    stage.init("tx");
+    stage.add("tx", (100, 0), &[0], 2);
+    stage.end("tx", (100, 0), true, 2);
+    let late = stage.markers.remove(0);
+    // Another node completes the transaction, and the leadership returns.
+    stage.reload(Config::default(), 9);
+    stage.mark();
+    stage.reload(Config::default(), 10);
+    stage.add("tx", (100, 1), &[0], 2);
+    stage.end("tx", (100, 1), false, 2);
+    stage.shard.marked(stage.now, "tx", late.id, [(at(0), Fine)]);
+    stage.settle();
+    assert_eq!(stage.state("tx"), "PrepareAbort");
+}
+
+#[test]
 fn the_record_of_a_completion_is_tried_until_it_is_stored() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
