@@ -66,6 +66,8 @@ pub struct Shard {
     fetches: VecDeque<WaitingFetch>,
     /// The groups whose regular expressions are being matched.
     matching: BTreeSet<Arc<str>>,
+    /// The topics that were deleted while the shard was loading.
+    deleted_topics: Vec<(String, uuid::Uuid)>,
     /// Whether the caller serves only classic groups. Other groups are then retained but not run.
     is_classic_only: bool,
 }
@@ -91,6 +93,7 @@ impl Shard {
             incarnations: 0,
             fetches: VecDeque::new(),
             matching: BTreeSet::new(),
+            deleted_topics: Vec::new(),
             is_classic_only: false,
         }
     }
@@ -327,6 +330,10 @@ impl Shard {
             }
         }
         self.context.schedule_expiry();
+        let deleted = std::mem::take(&mut self.deleted_topics);
+        if !deleted.is_empty() {
+            self.topics_deleted(now_ms, &deleted.iter().map(|(name, id)| (&**name, *id)).collect::<Vec<_>>());
+        }
     }
 
     /// Unloads the shard: fails all pending requests with NOT_COORDINATOR and drops all state. Later append

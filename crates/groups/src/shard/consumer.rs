@@ -131,7 +131,10 @@ impl Shard {
     /// Applies the result of an [`BackgroundTask::Resolve`].
     pub fn resolved(&mut self, now_ms: i64, id: &str, found: Vec<(String, Resolved)>) {
         self.context.now_ms = now_ms;
-        self.matching.remove(id);
+        // The task may be that of an earlier shard, while this one is still loading.
+        if !self.matching.remove(id) {
+            return;
+        }
         let id = self.key_of(id);
         let Shard { groups, context, .. } = self;
         let Some(group) = groups.get_mut(&id).and_then(Consumer::of_mut) else { return };

@@ -6,13 +6,15 @@ use uuid::Uuid;
 
 use super::commit::OffsetBatch;
 use super::context::{ShardContext, Timer, Undo};
-use super::{Group, Shard};
+use super::{Group, Phase, Shard};
 use crate::api::Notice;
 use crate::classic::{Classic, State};
 use crate::offsets::{Committed, GroupPartition};
 
 /// Tombstones are split into appends of about this size, well below any sensible batch size limit.
 const APPEND_BYTES: usize = 256 * 1024;
+/// The most deleted topics that a loading shard remembers. The offsets of further ones stay until they expire.
+const MAX_DEFERRED_TOPICS: usize = 100_000;
 
 /// The point from which offset retention is measured (KIP-211).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,8 +115,17 @@ impl Shard {
     }
 
     /// Deletes the offsets of deleted topics, given by name and id. An offset without a topic id is matched
-    /// by name.
+    /// by name. A loading shard does this once it is loaded.
     pub fn topics_deleted(&mut self, now_ms: i64, topics: &[(&str, Uuid)]) {
+        if self.phase == Phase::Loading {
+            // If the name is already in use again, the log may have offsets of the new topic.
+            let image = &self.context.settings.image;
+            let gone =
+                topics.iter().filter(|(name, id)| image.topic(name).is_none_or(|topic| topic.id == *id));
+            let room = MAX_DEFERRED_TOPICS - self.deleted_topics.len();
+            self.deleted_topics.extend(gone.take(room).map(|&(name, id)| (name.to_owned(), id)));
+            return;
+        }
         self.context.now_ms = now_ms;
         let mut issue = OffsetBatch::default();
         for place in self.offsets.of_topics(topics) {

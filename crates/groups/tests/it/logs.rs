@@ -295,6 +295,18 @@ fn deleted_topics_end_transactions_on_them_too() {
     assert_eq!(reader.fetch("g", true), "OffsetFetch g NONE [t-0 -1 epoch=-1 metadata='']");
 }
 
+#[test]
+fn a_topic_that_is_deleted_during_the_load_loses_all_its_offsets() {
+    let mut reader = Reader::new();
+    reader.read(&offset("g", 0, Some(5)));
+    reader.shard.topics_deleted(0, &[("t", uuid(4))]);
+    assert_eq!(reader.shard.poll_effect(), None);
+    reader.read(&offset("g", 1, Some(6)));
+    reader.shard.loaded(0);
+    let Some(Effect::Append(append)) = reader.shard.poll_effect() else { panic!("tombstones are issued") };
+    assert_eq!(append.records, [offset("g", 0, None), offset("g", 1, None)]);
+}
+
 fn classic(version: i16, instances: [Option<&str>; 2]) -> Record {
     let member = |(i, instance): (usize, Option<&str>)| MemberMetadata {
         member_id: format!("m{i}"),

@@ -181,7 +181,9 @@ fn group_configs_and_regex_subscriptions_apply() {
     assert_eq!(stage.beat(heartbeat("m", 1)), "2 Some({\"t\": [0, 1, 2, 3]})");
     let request = ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("(".into()), ..request };
     assert_eq!(stage.beat(request), "INVALID_REGULAR_EXPRESSION");
-    assert_eq!(stage.next().dump(), stage.shard.dump());
+    let mut loading = stage.next();
+    loading.resolved(stage.now_ms, "g", vec![("[tv]".into(), Default::default())]);
+    assert_eq!(loading.dump(), stage.shard.dump(), "the late result of an earlier shard is ignored");
 }
 
 #[test]
