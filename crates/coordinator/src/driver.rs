@@ -73,7 +73,13 @@ impl<S: CoordinatorShard> ShardDriver<S> {
         self.leader_epoch
     }
 
-    /// Sets a new leader epoch after this node has remained the leader. The log is unchanged, so the shard
+    /// Returns whether this node, as the leader in `leader_epoch`, is known to have remained the leader. If an epoch was skipped,
+    /// another node may have taken over this shard's work and left it unfinished. Unload the shard then, and load a new one.
+    pub fn has_remained_leader(&self, leader_epoch: i32) -> bool {
+        leader_epoch <= self.leader_epoch.saturating_add(1)
+    }
+
+    /// Sets a new leader epoch after this node [has remained the leader](Self::has_remained_leader). The log is unchanged, so the shard
     /// keeps its state, as an active coordinator does in Kafka.
     pub fn set_leader_epoch(&mut self, leader_epoch: i32) {
         self.leader_epoch = leader_epoch;

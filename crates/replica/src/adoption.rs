@@ -27,6 +27,12 @@ pub enum TierHold {
 }
 
 impl Replica {
+    /// Returns whether this replica leads, and no other can have led before `leader_epoch`. Ask before [`Replica::lead`].
+    #[must_use]
+    pub fn remains_leader_in(&self, leader_epoch: i32) -> bool {
+        self.leader().is_some() && leader_epoch <= self.leader_epoch.saturating_add(1)
+    }
+
     /// Call this when the replica has just become the leader. `remote` is `None` until the metadata is loaded. If the result
     /// is a [hold](Replica::tier_hold), [adopt](Replica::adopt) any continuation and call [`Replica::end_tier_hold`].
     ///

@@ -76,35 +76,33 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     /// Creates the shard for a partition that this node now leads. Requests get
     /// `COORDINATOR_LOAD_IN_PROGRESS` until [`CoordinatorRuntime::load`] completes.
     ///
-    /// Returns `None` if this node was already the leader. As in Kafka, an epoch bump alone needs no reload.
+    /// Returns `None` if this node has remained the leader. As in Kafka, an epoch bump alone needs no reload.
     pub(crate) fn lead(
         &self,
         index: i32,
         partition: Arc<dyn CoordinatorLog>,
         leader_epoch: i32,
     ) -> Option<Loading<S>> {
-        let mut shards = self.shards.write();
-        if let Some(context) = shards.get(&index)
+        let current = self.shards.read().get(&index).cloned();
+        if let Some(context) = current
             && context
                 .partition
                 .as_ref()
                 .is_some_and(|led| std::ptr::addr_eq(Arc::as_ptr(led), Arc::as_ptr(&partition)))
         {
-            let context = context.clone();
-            drop(shards);
             let mut inner = context.inner.lock();
-            inner.driver.set_leader_epoch(leader_epoch);
-            context.process_effects(&mut inner, self.clock.now());
-            return None;
+            if inner.driver.has_remained_leader(leader_epoch) {
+                inner.driver.set_leader_epoch(leader_epoch);
+                context.process_effects(&mut inner, self.clock.now());
+                return None;
+            }
         }
+        self.resign(index);
+        let mut shards = self.shards.write();
         let driver = ShardDriver::new(self.config.read().clone(), leader_epoch);
         let outputs = (self.lines.clone(), self.behind.clone(), self.background_tasks.clone());
         let context = CoordinatorContext::new(index, Some(partition.clone()), driver, outputs);
-        let before = shards.insert(index, context.clone());
-        drop(shards);
-        if let Some(before) = before {
-            before.unload(self.clock.now());
-        }
+        shards.insert(index, context.clone());
         Some(Loading { index, partition, context })
     }
 

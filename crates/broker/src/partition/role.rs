@@ -14,7 +14,7 @@ impl Partition {
     pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
         let mut state = self.state.lock();
         self.prepare_config(&mut state, &config);
-        let is_new = state.replica.leader().is_none();
+        let is_new = !state.replica.remains_leader_in(assignment.leader_epoch);
         self.call(&mut state, |replica, host| replica.lead(assignment, config, host));
         if is_new {
             self.begin_tier_hold(&mut state);

@@ -79,3 +79,12 @@ fn a_closed_replica_wakes_waiters_and_rejects_requests() {
     one.lead(2, &[1]);
     assert!(one.replica.leader().is_none() && one.replica.end().is_none());
 }
+
+#[test]
+fn a_skipped_epoch_counts_as_a_new_leadership() {
+    let [mut one, _, _] = three();
+    one.lead(1, &[1, 2]);
+    assert_eq!([1, 2, 3].map(|epoch| one.replica.remains_leader_in(epoch)), [true, true, false]);
+    one.follow(2, 2);
+    assert!(!one.replica.remains_leader_in(3));
+}

@@ -176,6 +176,10 @@ impl Coordinator {
         with!(self, driver => driver.leader_epoch())
     }
 
+    pub fn has_remained_leader(&self, epoch: i32) -> bool {
+        with!(self, driver => driver.has_remained_leader(epoch))
+    }
+
     pub fn set_leader_epoch(&mut self, epoch: i32) {
         with!(self, driver => driver.set_leader_epoch(epoch));
     }

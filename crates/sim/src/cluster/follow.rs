@@ -188,7 +188,7 @@ impl World {
                 LocalRole::Leads { assignment, is_new } => {
                     let epoch = assignment.leader_epoch;
                     let fresh = partition.replica.leader_epoch() < epoch;
-                    let was_leader = partition.replica.leader().is_some();
+                    let was_leader = partition.replica.remains_leader_in(epoch);
                     partition.replica.lead(assignment, config, &around);
                     if !was_leader {
                         tier.elected(partition, &self.remote, &around);

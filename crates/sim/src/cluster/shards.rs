@@ -50,10 +50,11 @@ impl World {
 
     /// Starts loading a shard, or updates its epoch, when the node becomes leader of its partition.
     pub(super) fn load_shard(&mut self, node: usize, key: Key, epoch: i32) {
-        if let Some(slot) = self.slot(node, key) {
+        if let Some(slot) = self.slot(node, key).filter(|slot| slot.coordinator.has_remained_leader(epoch)) {
             slot.coordinator.set_leader_epoch(epoch);
             return self.process_shard_effects(node, key);
         }
+        self.unload_shard(node, key);
         let number = self.random.bits();
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some(partition) = process.partitions.get(&key) else { return };

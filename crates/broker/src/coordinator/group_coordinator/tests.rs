@@ -208,6 +208,15 @@ async fn a_new_epoch_alone_changes_nothing_for_the_groups() {
 }
 
 #[tokio::test(flavor = "current_thread")]
+async fn a_shard_is_reloaded_if_another_node_may_have_led_in_between() {
+    let fixture = Fixture::new(false);
+    let reply = fixture.commit(5);
+    fixture.log.state.lock().epoch = 3;
+    assert!(fixture.host.lead(0, fixture.log.clone(), 3).is_some());
+    assert_eq!(commit_error(soon(reply.wait()).await), ErrorCode::NotCoordinator);
+}
+
+#[tokio::test(flavor = "current_thread")]
 async fn new_leader_serves_once_the_loaded_records_are_committed() {
     let before = Fixture::new(false);
     drop(before.commit(5));
