@@ -89,8 +89,7 @@ fn describe(data: &Path, control: &Path, architecture: &str, version: &str) -> R
         copy(&packaging.join(script), &control.join(script), 0o755)?;
     }
     fs::write(control.join("conffiles"), "/etc/logrotate.d/ottla\n/etc/ottla/server.properties\n")?;
-    let kib = process::checked(Command::new("du").args(["-sk"]).arg(data), TIMEOUT)?;
-    let kib = kib.split_whitespace().next().context("du printed no size")?.to_owned();
+    let kib = installed_kib(data)?;
     let libraries = match newest_glibc(&fs::read(tree().join("bin/ottla"))?) {
         Some(minor) => format!("Depends: libc6 (>= 2.{minor}), passwd\n"),
         None => "Depends: passwd\n".to_owned(),
@@ -110,6 +109,16 @@ fn describe(data: &Path, control: &Path, architecture: &str, version: &str) -> R
     find.args(["-c", "find . -type f | LC_ALL=C sort | sed 's,^\\./,,' | xargs -d '\\n' md5sum"]);
     fs::write(control.join("md5sums"), process::checked(find.current_dir(data), TIMEOUT)?)?;
     Ok(())
+}
+
+/// Returns `Installed-Size` as Debian's policy defines it. Unlike the disk usage, it is the same on every file system.
+fn installed_kib(path: &Path) -> Result<u64> {
+    let metadata =
+        fs::symlink_metadata(path).with_context(|| format!("failed to read {}", path.display()))?;
+    if !metadata.is_dir() {
+        return Ok(metadata.len().div_ceil(1024));
+    }
+    fs::read_dir(path)?.try_fold(1, |sum, entry| Ok(sum + installed_kib(&entry?.path())?))
 }
 
 /// Creates a reproducible `PART.tar.gz` next to the directory.
@@ -168,6 +177,15 @@ fn newest_glibc(program: &[u8]) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_installed_size_counts_lengths_and_follows_no_link() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("bin")).unwrap();
+        fs::File::create(root.path().join("bin/sparse")).unwrap().set_len(100 * 1024 + 1).unwrap();
+        symlink("bin", root.path().join("link")).unwrap();
+        assert_eq!(installed_kib(root.path()).unwrap(), 2 + 101 + 1);
+    }
 
     #[test]
     fn an_archive_is_as_ar_writes_it() {
