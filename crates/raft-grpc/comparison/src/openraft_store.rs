@@ -108,9 +108,12 @@ impl RaftLogStorage<Types> for Log {
     }
 }
 
+/// The last applied entry and membership.
+type Applied = (Option<LogId<u64>>, StoredMembership<u64, BasicNode>);
+
 /// Does nothing with a command.
 #[derive(Clone, Default)]
-pub struct Machine(Arc<Mutex<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)>>);
+pub struct Machine(Arc<Mutex<Applied>>);
 
 impl RaftSnapshotBuilder<Types> for Machine {
     async fn build_snapshot(&mut self) -> Stored<Snapshot<Types>> {
