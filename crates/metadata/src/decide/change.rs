@@ -248,7 +248,8 @@ impl<'a> ChangeBuilder<'a> {
         let stays = |broker: &i32| !self.removing.contains(broker);
         let isr: Vec<i32> = self.isr.iter().copied().filter(stays).collect();
         let replicas: Vec<i32> = self.replicas.iter().copied().filter(stays).collect();
-        if !self.removing.is_empty() && (isr.is_empty() || replicas.is_empty()) {
+        // The removed replicas are deleted, so one that stays must be able to lead.
+        if !self.removing.is_empty() && !isr.iter().any(|&broker| self.is_acceptable(broker)) {
             return;
         }
         if !self.adding.iter().all(|broker| isr.contains(broker)) {
@@ -377,12 +378,12 @@ impl<'a> ChangeBuilder<'a> {
         record.last_known_elr = Some(next).filter(|next| next[..] != *self.partition.last_known_elr());
     }
 
-    /// Returns the replica to record as last known leader when the real one was reassigned away: one in the ELR, which may yet
-    /// return from an unclean shutdown. If no replica has every record, it is the first replica, if unclean election is allowed.
+    /// Returns the replica to record as last known leader when the real one was reassigned away: one in the ISR or ELR, which may
+    /// yet return from an unclean shutdown. If no replica has every record, it is the first replica, if unclean election is allowed.
     /// Apache Kafka adds that one to the ISR instead.
     fn fallback_leader(&self) -> Option<i32> {
         let is_lost = self.isr.is_empty() && self.election == Election::Unclean;
-        self.elr.first().or(self.replicas.first().filter(|_| is_lost)).copied()
+        self.isr.first().or(self.elr.first()).or(self.replicas.first().filter(|_| is_lost)).copied()
     }
 
     fn set_assignment(&self, record: &mut PartitionChangeRecord) {

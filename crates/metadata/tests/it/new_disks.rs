@@ -112,3 +112,19 @@ fn the_only_replica_with_a_log_leads_whichever_new_disk_returns_first() {
         cluster.check();
     }
 }
+
+#[test]
+fn a_reassignment_completes_only_when_a_remaining_replica_can_lead() {
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
+    let topic_id = cluster.create_on("t", &[&[1]], &[]);
+    assert_eq!(reassign(&mut cluster, "t", Some(&[2]), true).0, 0);
+    cluster.expire_except(&[1]);
+    assert_eq!(registers_again(&mut cluster, 2, directory(2, 7)), 0);
+    assert!(cluster.alive(2));
+    assert_eq!(alter(&mut cluster, "t", &[1, 2]).error_code, 0);
+    assert_eq!(cluster.state("t"), (Some(1), vec![1, 2], vec![]));
+    report_new_disk(&mut cluster, topic_id);
+    assert_eq!(cluster.state("t"), (Some(2), vec![2], vec![]));
+    assert!(!cluster.partition("t", 0).is_reassigning());
+    cluster.check();
+}
