@@ -54,6 +54,10 @@ impl GroupCoordinator {
     /// Submits a request to the shard of `partition`. The response may be ready immediately.
     pub(crate) fn submit_request(&self, partition: i32, client: Client<'_>, request: Request) -> GroupFuture {
         self.schedule_operation(partition, |shard, now, token| {
+            // These look up topic IDs, and the shard's own update may wait behind a slow disk.
+            if matches!(request, Request::OffsetFetch { .. } | Request::TxnOffsetCommit { .. }) {
+                shard.configure(self.config(), &BTreeSet::new());
+            }
             shard.at(now).handle(now.running_ms, client, token, request);
         })
     }

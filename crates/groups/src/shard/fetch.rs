@@ -72,6 +72,16 @@ impl Shard {
         self.context.reply(fetch.token, Response::OffsetFetch(result));
     }
 
+    /// Returns the ID of a request's topic, which older versions only name. It is nil for an unknown topic.
+    pub(super) fn topic_id(&self, name: &str, requested: Uuid) -> Uuid {
+        if !requested.is_nil() {
+            return requested;
+        }
+        self.context.settings.image.topic(name).map_or(Uuid::nil(), |topic| topic.id)
+    }
+
+    /// Builds the response. It omits the offsets of a deleted topic whose name is in use again, which remain if this partition had
+    /// no active coordinator at the deletion.
     fn offsets_of(
         &self,
         api_version: i16,
@@ -107,7 +117,12 @@ impl Shard {
         match &request.topics {
             None => {
                 let mut places: HashMap<&str, usize> = HashMap::new();
+                let mut ids: HashMap<&str, Uuid> = HashMap::new();
                 for (topic, partition, committed) in self.offsets.all_stable(group) {
+                    let id = *ids.entry(topic).or_insert_with(|| self.topic_id(topic, Uuid::nil()));
+                    if is_other(committed.topic_id, id) {
+                        continue;
+                    }
                     let at = *places.entry(topic).or_insert_with(|| {
                         topics.push(OffsetFetchResponseTopics {
                             name: topic.to_string(),
@@ -124,15 +139,13 @@ impl Shard {
                         topics.push(topic_error(topic, ErrorCode::UnknownTopicId));
                         continue;
                     }
+                    let id = self.topic_id(&topic.name, topic.topic_id);
                     let partitions = topic.partition_indexes.iter().map(|partition| {
                         let committed = match mutant::is("offsets-shown-early") {
                             true => self.offsets.latest(group, &topic.name, *partition),
                             false => self.offsets.stable(group, &topic.name, *partition),
                         };
-                        // Ignore an offset committed for a deleted topic of the same name.
-                        let is_of_another =
-                            |committed: &&Committed| is_other(committed.topic_id, topic.topic_id);
-                        give(&topic.name, *partition, committed.filter(|c| !is_of_another(c)))
+                        give(&topic.name, *partition, committed.filter(|it| !is_other(it.topic_id, id)))
                     });
                     topics.push(OffsetFetchResponseTopics {
                         name: topic.name.clone(),

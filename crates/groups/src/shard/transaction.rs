@@ -75,6 +75,7 @@ impl Shard {
         let mut response = TxnOffsetCommitResponse::default();
         for topic in request.topics {
             let name: Arc<str> = topic.name.as_str().into();
+            let topic_id = self.topic_id(&name, topic.topic_id);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in topic.partitions {
                 let partition_index = partition.partition_index;
@@ -89,8 +90,7 @@ impl Shard {
                         metadata: metadata.into(),
                         commit_ms: self.context.wall_ms(),
                         expire_ms: None,
-                        // Nil if the request uses topic names, as in Kafka.
-                        topic_id: topic.topic_id,
+                        topic_id,
                         record_offset: -1,
                     };
                     let is_flexible = self.context.settings.image.has_flexible_offsets();

@@ -3,6 +3,7 @@
 
 mod offloaded_assignment;
 mod random;
+mod recreated_topics;
 mod stage;
 
 use ottla_groups::consumer::MigrationPolicy;

@@ -33,7 +33,7 @@ const CLIENT: Client<'static> = Client { id: "c", host: "/127.0.0.1", api_versio
 #[derive(Debug)]
 struct Image(&'static [&'static str]);
 
-fn id_of(topic: &str) -> Uuid {
+pub(crate) fn id_of(topic: &str) -> Uuid {
     Uuid::from_u128(topic.bytes().fold(0, |id, byte| id * 256 + u128::from(byte)))
 }
 
@@ -158,7 +158,7 @@ impl Stage {
         reply
     }
 
-    fn call(&mut self, request: Request) -> Option<Response> {
+    pub(crate) fn call(&mut self, request: Request) -> Option<Response> {
         self.shard.handle(self.now_ms, CLIENT, 1, request);
         self.settle().map(classic)
     }
