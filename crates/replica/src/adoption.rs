@@ -1,13 +1,16 @@
 //! A replica that has lost part of its state gets it back from tiered storage: the leader epochs of its remote records, or,
 //! on a leader, the records after its log end.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_import::Phase;
 use ottla_log::{Error, LogPrefix};
+use ottla_records::control::end_transaction_batch;
 use ottla_records::mutant;
 use ottla_replication::leader::LogEnds;
 use ottla_tiering::{RemoteLog, RemoteSegment};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::role::Role;
 use crate::tier::lineage;
@@ -42,7 +45,7 @@ impl Replica {
         let is_suspect = is_alone && self.leader_epoch > 0 && !mutant::is("tier-leader-shadows-store");
         self.tier_hold = match (&self.log, remote) {
             _ if !is_suspect || !self.config.remote.enabled => TierHold::None,
-            (Some(log), _) if log.log_end() == 0 => TierHold::All,
+            (Some(log), _) if log.log_end() == 0 || !self.lost_markers().is_empty() => TierHold::All,
             (_, None) => TierHold::Writes,
             (_, Some(remote)) => self.continuation(remote, host).map_or(TierHold::None, |_| TierHold::All),
         };
@@ -58,12 +61,57 @@ impl Replica {
         if applies { self.tier_hold } else { TierHold::None }
     }
 
-    /// Ends the hold, if this replica still leads in `leader_epoch`.
-    pub fn end_tier_hold(&mut self, leader_epoch: i32) {
-        if self.leader_epoch == leader_epoch {
-            self.tier_hold = TierHold::None;
-            self.effects.wakes = true;
+    /// Ends the hold, if this replica still leads in `leader_epoch`. It first aborts the transactions whose markers were lost.
+    /// If that fails, the hold stays; call this again later.
+    pub fn end_tier_hold(&mut self, leader_epoch: i32, host: &impl Host) {
+        if self.leader_epoch == leader_epoch && self.leader().is_some() {
+            self.abort_lost_transactions(TierHold::None, host);
         }
+    }
+
+    /// Returns the [open transactions](Replica::open_transactions) that have only remote records. Such records were uploaded
+    /// after their transaction had ended, so this log has lost the marker.
+    fn lost_markers(&self) -> Vec<((i64, i16), i32)> {
+        // An import brings these markers again, at their own offsets.
+        let is_importing = self.config.import().is_some()
+            && !matches!(self.import_phase(), Some(Phase::Frozen | Phase::Ready));
+        let log = self.log.as_ref().filter(|log| !is_importing && log.log_start() < log.local_log_start());
+        let Some(log) = log else { return Vec::new() };
+        let is_local = |offset: i64| offset >= log.local_log_start();
+        let remote: BTreeSet<i64> = log
+            .producers()
+            .filter(|(_, it)| it.open_transaction().is_some_and(|first| !is_local(first)))
+            .filter(|(_, it)| !it.batches().last().is_some_and(|batch| is_local(batch.last_offset)))
+            .map(|(id, _)| id)
+            .collect();
+        self.open_transactions().into_iter().filter(|((id, _), _)| remote.contains(id)).collect()
+    }
+
+    /// Aborts the transactions whose markers were lost, and then sets the hold to `next`. The producer's next marker would
+    /// otherwise decide them. The ISR may be too small, because the markers must precede every other append.
+    fn abort_lost_transactions(&mut self, next: TierHold, host: &impl Host) {
+        self.tier_hold = TierHold::None;
+        self.effects.wakes = true;
+        let lost = self.lost_markers();
+        for &(producer, coordinator_epoch) in &lost {
+            let marker = end_transaction_batch(0, -1, host.wall_ms(), producer, false, coordinator_epoch);
+            if let Err(why) = self.write_own(&marker, host) {
+                error!(
+                    "failed to abort the transaction of producer {} in {self:?}: {why:?}; the partition is unavailable until a retry \
+                     succeeds",
+                    producer.0
+                );
+                self.tier_hold = TierHold::All;
+                return;
+            }
+        }
+        if !lost.is_empty() {
+            warn!(
+                "aborted {} transactions of {self:?}, which ended in records that were not uploaded",
+                lost.len()
+            );
+        }
+        self.tier_hold = next;
     }
 
     /// Returns the remote segment after which this leader's log should continue, if it ends earlier.
@@ -101,17 +149,12 @@ impl Replica {
             high_watermark: log.high_watermark(),
         });
         restarted.and(host.lower_checkpoints(log.recovery_point(), log.first_dirty()))?;
-        self.tier_hold = TierHold::None;
-        let open = self.abort_open_transactions(host);
-        self.tier_hold = hold;
-        self.forget_copied_producers();
         warn!(
             "the log of {self:?} ended at offset {end}, but tiered storage has the offsets {start} to {}; continuing after them",
             segment.end_offset
         );
-        if open > 0 {
-            warn!("aborted {open} transactions of {self:?}, which ended in records that were not uploaded");
-        }
+        self.abort_lost_transactions(hold, host);
+        self.forget_copied_producers();
         self.restore_remote_epochs(remote).map(|()| true)
     }
 

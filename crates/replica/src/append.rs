@@ -1,9 +1,7 @@
 //! The leader's append path (Kafka's `Partition.appendRecordsToLeader`).
 
-use ottla_import::Phase;
 use ottla_log::{AppendError, Error, LeaderAppend, Origin, Transaction, VerificationGuard};
 use ottla_protocol::ErrorCode;
-use ottla_records::control::end_transaction_batch;
 use ottla_records::validate::{Accepted, Rejected};
 use ottla_records::{Batch, TimestampType, mutant};
 use ottla_replication::leader::Admission;
@@ -181,29 +179,6 @@ impl Replica {
                 ErrorCode::KafkaStorageError
             }
         })
-    }
-
-    /// Aborts the transactions whose markers were lost, and returns their number. The producer's next marker would otherwise
-    /// decide them. The ISR may be too small, because the markers must precede every other append.
-    pub(crate) fn abort_open_transactions(&mut self, host: &impl Host) -> usize {
-        // An import brings these markers again, at their own offsets.
-        if self.config.import().is_some()
-            && !matches!(self.import_phase(), Some(Phase::Frozen | Phase::Ready))
-        {
-            return 0;
-        }
-        let mut aborted = 0;
-        for (producer, coordinator_epoch) in self.open_transactions() {
-            let marker = end_transaction_batch(0, -1, host.wall_ms(), producer, false, coordinator_epoch);
-            match self.write_own(&marker, host) {
-                Ok(_) => aborted += 1,
-                Err(why) => error!(
-                    "failed to abort the transaction of producer {} in {self:?}: {why:?}; abort it with kafka-transactions.sh",
-                    producer.0
-                ),
-            }
-        }
-        aborted
     }
 
     /// Returns the ID and epoch of each producer with an open transaction, and a coordinator epoch for its marker. The oldest

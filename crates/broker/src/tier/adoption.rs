@@ -18,16 +18,25 @@ const LOAD_WAIT: Duration = Duration::from_secs(5);
 const BATCH_SEGMENTS: usize = 256;
 const STALLED: &str = "its log directory does not respond";
 
+async fn end_hold(partition: &Arc<Partition>, epoch: i32) -> Result<(), String> {
+    let is_held = partition.in_disk_queue(move |_, replica, host| {
+        replica.end_tier_hold(epoch, host);
+        replica.leader_epoch() == epoch && replica.tier_hold() != TierHold::None
+    });
+    if is_held.await.ok_or(STALLED)? {
+        return Err("its open transactions could not be aborted (server.log has the cause; without tiering, abort them with \
+                    kafka-transactions.sh)".into());
+    }
+    Ok(())
+}
+
 impl RemoteLogManager {
     /// Adopts the remote segments beyond a leader's log end, and ends its [hold](TierHold).
     pub(super) async fn resume(&self, partition: &Arc<Partition>) -> Result<(), String> {
         let (Some(epoch), hold) = (partition.led_epoch(), partition.tier_hold()) else { return Ok(()) };
         let result = match self.adopt(partition, hold).await {
             Ok(()) if hold == TierHold::None => return Ok(()),
-            Ok(()) => partition
-                .in_disk_queue(move |_, replica, _| replica.end_tier_hold(epoch))
-                .await
-                .ok_or(STALLED.into()),
+            Ok(()) => end_hold(partition, epoch).await,
             Err(why) => Err(why),
         };
         let result = result.map_err(|why| {

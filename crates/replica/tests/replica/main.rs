@@ -1,5 +1,6 @@
 //! Tests of leader and follower replicas on real logs.
 
+mod adoption;
 mod durability;
 mod effects;
 mod import;

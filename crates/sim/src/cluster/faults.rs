@@ -161,6 +161,15 @@ impl World {
         behind.iter().map(node).for_each(|node| self.start(node));
     }
 
+    /// Makes one of a node's next disk calls fail, if the plan has such faults.
+    pub(super) fn interrupt_disk_work(&mut self, node: usize) {
+        if self.plan.faults.contains(&FaultKind::PowerCutInCall) {
+            self.inject_disk_fault(node, DiskFault::PowerCut);
+        } else if self.plan.faults.contains(&FaultKind::DiskError) {
+            self.inject_disk_fault(node, DiskFault::Error(std::io::ErrorKind::Other));
+        }
+    }
+
     fn inject_disk_fault(&mut self, node: usize, fault: DiskFault) {
         let call = self.nodes[node].disk.calls() + self.random.below(60);
         self.nodes[node].inject_disk_fault(call, fault);

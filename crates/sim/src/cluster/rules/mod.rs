@@ -165,7 +165,8 @@ impl Rules {
             }
             PartitionEvent::Adopted { epoch, start } => {
                 self.tier.entry(key).or_default().adopted(node, partition, start);
-                history.adopted(epoch, log);
+                history.adopts(epoch);
+                history.begins(epoch, log);
             }
             PartitionEvent::Deleted { epoch, offset } => {
                 let registered = self.images.newest().topics.by_id(key.0).and_then(|it| it.partition(key.1));
@@ -325,6 +326,9 @@ impl Rules {
 
     fn keys_are_in(&self, partition: &Partition, to: i64, whose: &str) -> BTreeSet<i64> {
         let keys = self.keys(partition);
+        // A replaced leader may have committed records that its successor has, but has not committed yet.
+        let inherited = self.histories.get(&partition.key).filter(|it| it.highest_watermark() > it.end());
+        let to = inherited.map_or(to, |history| to.min(history.end()));
         let seen =
             |keys: &keys::Keys| keys.are_in(partition.log(), to, self.tombstone_ms < FOR_EVER_MS, whose);
         keys.map(seen).unwrap_or_default()

@@ -186,11 +186,10 @@ impl PartitionHistory {
         }
     }
 
-    /// Records that a leader has taken back records from tiered storage, which an unclean election had lost.
-    pub fn adopted(&mut self, epoch: i32, log: &Log) {
+    /// Records that a leader takes back records from tiered storage, which an unclean election had lost.
+    pub fn adopts(&mut self, epoch: i32) {
         if epoch >= self.unclean.max(self.newest) {
             self.unclean_election(epoch);
-            self.begins(epoch, log);
         }
     }
 

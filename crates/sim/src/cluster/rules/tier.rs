@@ -298,6 +298,16 @@ impl Rules {
         self.histories.get(&key).is_some_and(|history| history.had_unclean_election())
     }
 
+    /// Records that the leader of `epoch` stopped while it restarted its log after `segment`, so the next leader shows what is left.
+    /// Its log start offset was `start`.
+    pub fn adoption_interrupted(&mut self, key: Key, epoch: i32, segment: &RemoteSegment, start: i64) {
+        self.histories.entry(key).or_default().adopts(epoch);
+        let tier = self.tier.entry(key).or_default();
+        let batches = split(&tier.logs[&segment.last_epoch()], segment.next_offset()).0.to_vec();
+        tier.allow_deletion(split(&batches, start).0);
+        tier.logs.insert(epoch, batches);
+    }
+
     /// Allows the deletion of the whole batches before `offset` in the log of `epoch`. Returns the offset after them.
     pub fn delete_records(&mut self, key: Key, epoch: i32, offset: i64) -> i64 {
         let tier = self.tier.entry(key).or_default();

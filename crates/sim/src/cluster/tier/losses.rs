@@ -90,7 +90,7 @@ impl World {
         }
         let remote = self.nodes[node].tier.remote_log(key);
         if hold == TierHold::Writes && remote.is_none() && self.random.chance(10) {
-            return self.with(node, key, |it, _| it.replica.end_tier_hold(epoch));
+            return self.with(node, key, |it, host| it.replica.end_tier_hold(epoch, host));
         }
         let remote = remote?;
         if lacks_epochs {
@@ -105,18 +105,26 @@ impl World {
             return None;
         }
         let Some(segment) = self.with(node, key, |it, host| it.replica.continuation(&remote, host))? else {
-            return self.with(node, key, |it, _| it.replica.end_tier_hold(epoch));
+            return self.with(node, key, |it, host| it.replica.end_tier_hold(epoch, host));
         };
         let prefix = self.remote.get(&segment).ok()?.1.clone();
         self.request_remote(self.nodes[node].tier.store, None).is_ok.then_some(())?;
         self.note(format_args!("{} tier: adopts {segment}", node + 1));
-        self.on_disk(node, key, |it, host| {
-            let start = it.log().log_start();
+        // Adoptions are too rare for random faults to interrupt them.
+        if self.injecting_faults && self.now % 4 == 0 {
+            self.interrupt_disk_work(node);
+        }
+        let start = self.replica_on(node, key)?.log().log_start();
+        let done = self.on_disk(node, key, |it, host| {
             if it.replica.adopt(&segment, &prefix, &remote, host)? {
                 it.news.push(PartitionEvent::Adopted { epoch, start });
             }
             Ok(())
-        })
+        });
+        if done.is_none() {
+            self.rules.adoption_interrupted(key, epoch, &segment, start);
+        }
+        done
     }
 
     /// Checks that a leader which was elected with an empty log does not give out the offsets of remote records again.

@@ -1,0 +1,53 @@
+//! A leader whose log was restarted after remote segments, without the markers of their transactions.
+
+use std::sync::Arc;
+
+use ottla_records::builder::{BatchBuilder, NewRecord};
+use ottla_replica::TierHold;
+use ottla_tiering::RemoteLog;
+
+use crate::support::{Member, three};
+
+/// Appends one transactional record of a producer in leader epoch 1.
+fn replicate(member: &mut Member, producer: i64, sequence: i32) {
+    let builder = BatchBuilder::new(member.end()).leader_epoch(1);
+    let mut batch = builder.producer(producer, 0, sequence).transactional(true);
+    batch.append(&NewRecord::new(1, None, Some(b"v")));
+    member.replica.log_mut().unwrap().append_as_follower(0, 1, &batch.build()).unwrap();
+}
+
+/// Returns a replica that stopped right after the restart of its log. Producers 7 and 8 have remote records at 0 and 1.
+fn restarted() -> Member {
+    let [mut one, mut two, _] = three();
+    replicate(&mut two, 7, 0);
+    replicate(&mut two, 8, 0);
+    let uploaded = two.replica.log_mut().unwrap();
+    uploaded.roll(0).unwrap();
+    Arc::make_mut(&mut one.config).remote.enabled = true;
+    one.replica.log_mut().unwrap().restart_after(&uploaded.prefix(2, 0).unwrap(), 0, 0).unwrap();
+    one
+}
+
+/// Elects the replica, and returns the producers whose transactions it aborts.
+fn aborted_at_election(one: &mut Member) -> Vec<i64> {
+    one.lead(3, &[1]);
+    one.replica.begin_tier_hold(Some(&RemoteLog::default()), &one.node);
+    assert_eq!(one.replica.tier_hold(), TierHold::All);
+    one.replica.end_tier_hold(3, &one.node);
+    assert_eq!(one.replica.tier_hold(), TierHold::None);
+    let aborted = one.replica.log().unwrap().aborted_transactions(0, one.end()).unwrap();
+    aborted.iter().map(|it| it.producer_id).collect()
+}
+
+#[test]
+fn an_interrupted_adoption_aborts_its_transactions_at_the_next_election() {
+    assert_eq!(aborted_at_election(&mut restarted()), [7, 8]);
+}
+
+#[test]
+fn a_transaction_with_local_records_may_be_ongoing_and_stays_open() {
+    let mut one = restarted();
+    replicate(&mut one, 8, 1);
+    replicate(&mut one, 9, 0);
+    assert_eq!(aborted_at_election(&mut one), [7]);
+}
