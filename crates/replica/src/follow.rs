@@ -268,7 +268,9 @@ impl Replica {
                 let now = follower_ends(log);
                 follower.truncated(now, host.now_ms());
                 if changed {
+                    // The producers were replayed. At the log start offset, no leader epoch is left to show that they are copied.
                     self.forget_deleted_transactions(self.leader_epoch);
+                    self.forget_copied_producers();
                     info!("[UnifiedLog partition={self:?}] truncated from {end} to {}", now.end);
                 }
             }

@@ -450,7 +450,8 @@ impl Replica {
         self.import.is_changed = false;
     }
 
-    /// Call this in a new leader epoch. `Finish` reports the producers' IDs, and another jump of the epoch follows it.
+    /// Call this in a new leader epoch, and after a truncation. `Finish` reports the producers' IDs, and another jump of the epoch
+    /// follows it.
     pub(crate) fn forget_copied_producers(&mut self) {
         if self.import_phase() != Some(Phase::Releasing)
             && !mutant::is("release-keeps-producers")
