@@ -132,8 +132,8 @@ impl Leader {
         let low = if start_moves { self.low_watermark(brokers) } else { Offset::MAX };
         self.remotes[at].fetched(fetch_offset, follower_log_start, broker_epoch, log_end, now_ms);
         if start_moves {
-            let raised = self.low_watermark(brokers);
-            progress.low_watermark = (raised > low).then_some(raised);
+            // It falls if the follower has a new disk, which can make a waiting DeleteRecords request fail.
+            progress.low_watermark = Some(self.low_watermark(brokers)).filter(|moved| *moved != low);
         }
         progress.proposal = self.propose_expansion(at, brokers);
         self.advance_watermark(brokers, now_ms, &mut progress);
