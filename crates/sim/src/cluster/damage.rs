@@ -90,7 +90,8 @@ impl World {
             self.down(node);
         }
         self.nodes[node].clear_disk_faults();
-        Some(node)
+        // The disk calls of another fault may have reached a scheduled power loss.
+        self.nodes[node].has_power().then_some(node)
     }
 
     /// Removes, empties or overwrites any one file that is not a segment.
@@ -147,9 +148,11 @@ impl World {
         let original = read(&disk, &path);
         let Some((last, rest)) = original.split_last() else { return };
         write(&disk, &path, Some(&[rest, &[!last]].concat()));
-        let index = path.with_extension("index");
-        if disk.stat(&index).is_ok_and(|it| it.is_some()) {
-            write(&disk, &index, None);
+        // After an interrupted compaction, the index may not have its final name yet.
+        for index in ["index", "index.swap"].map(|extension| path.with_extension(extension)) {
+            if disk.stat(&index).is_ok_and(|it| it.is_some()) {
+                write(&disk, &index, None);
+            }
         }
         self.note(format_args!("{} has {} damaged", node + 1, path.display()));
         self.nodes[node].damage = Some(Damage { path, original });

@@ -14,6 +14,8 @@ struct Entry {
     batch: Committed,
     after: State,
     first: usize,
+    /// The epoch of the node that first received it.
+    committed_in: i32,
 }
 
 /// All committed batches, by base offset.
@@ -21,17 +23,16 @@ struct Entry {
 pub struct History {
     entries: BTreeMap<i64, Entry>,
     end: i64,
-    epoch: i32,
 }
 
 impl History {
-    /// Records a batch delivered to a node. Returns true if this is its first delivery on any node.
-    pub fn extend(&mut self, node: usize, batch: &Committed, after: State) -> bool {
+    /// Records a batch delivered to a node in `epoch`. Returns true if this is its first delivery on any node.
+    pub fn extend(&mut self, node: usize, epoch: i32, batch: &Committed, after: State) -> bool {
         let base = batch.base_offset;
         if base == self.end {
             self.end = batch.last_offset + 1;
-            self.epoch = batch.epoch;
-            self.entries.insert(base, Entry { batch: batch.clone(), after, first: node });
+            self.entries
+                .insert(base, Entry { batch: batch.clone(), after, first: node, committed_in: epoch });
             return true;
         }
         hold!(
@@ -61,20 +62,20 @@ impl History {
         false
     }
 
-    /// Checks that a new leader's log contains all committed batches.
+    /// Checks that a new leader's log contains all batches that were committed up to its epoch. A paused candidate can win an epoch
+    /// that the others have already left.
     pub fn is_held_by_leader(&self, index: usize, node: &Node) {
-        let (log, end) = (node.log(), self.end);
-        let held = end == 0
-            || (log.end() >= end && (log.start() >= end || log.validate(end, self.epoch) == Validity::Valid));
+        let Some(last) = self.entries.values().rfind(|it| it.committed_in <= node.epoch()) else { return };
+        let (log, end, epoch) = (node.log(), last.batch.last_offset + 1, last.batch.epoch);
+        let held = log.end() >= end && (log.start() >= end || log.validate(end, epoch) == Validity::Valid);
         hold!(
             6,
             held,
-            "node {} leads epoch {} with log end offset {} ({:?}), but the log is committed up to offset {end} in epoch {}",
+            "node {} leads epoch {} with log end offset {} ({:?}), but the log is committed up to offset {end} in epoch {epoch}",
             index + 1,
             node.epoch(),
             log.end(),
-            log.epochs(),
-            self.epoch
+            log.epochs()
         );
     }
 

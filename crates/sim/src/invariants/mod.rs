@@ -63,7 +63,7 @@ impl Invariants {
 
     /// Checks a committed batch delivered to a node.
     pub fn committed(&mut self, node: usize, batch: &Committed, state: State) {
-        if self.committed.extend(node, batch, state) {
+        if self.committed.extend(node, self.votes.epoch_of(node), batch, state) {
             self.proposals.committed(batch);
         }
     }

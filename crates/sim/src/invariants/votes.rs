@@ -23,6 +23,11 @@ impl Votes {
         *known = epoch;
     }
 
+    /// Returns a node's latest epoch.
+    pub fn epoch_of(&self, node: usize) -> i32 {
+        self.epochs.get(&node).copied().unwrap_or_default()
+    }
+
     /// Checks a vote for a candidate, which may be the voter itself.
     pub fn granted(&mut self, voter: usize, candidate: ReplicaKey, epoch: i32, durable: &Durable) {
         let first = *self.votes.entry((voter, epoch)).or_insert(candidate);

@@ -38,6 +38,8 @@ struct RecordHistory {
     over: Option<i32>,
     /// The stored delivery count, and whether it is stored as complete.
     stored: (i16, bool),
+    /// The leader epoch in which that last changed.
+    stored_in: i32,
 }
 
 /// The history of one share partition.
@@ -183,19 +185,26 @@ impl Shares {
                 let ShareSnapshotKey { group_id, topic_id, partition } = key;
                 let of = SharePartitionKey { group_id, topic_id, partition };
                 let batches: Vec<StateBatch> = value.state_batches.iter().map(Into::into).collect();
-                self.stored(&of, value.start_offset, &batches, true);
+                self.stored(&of, value.leader_epoch, value.start_offset, &batches, true);
             } else {
                 let key = ShareUpdateKey::decode(&key[2..], 0).expect("SIM: a valid key");
                 let value = ShareUpdateValue::decode(&value[2..], version).expect("SIM: a valid value");
                 let ShareUpdateKey { group_id, topic_id, partition } = key;
                 let of = SharePartitionKey { group_id, topic_id, partition };
                 let batches: Vec<StateBatch> = value.state_batches.iter().map(Into::into).collect();
-                self.stored(&of, value.start_offset, &batches, false);
+                self.stored(&of, value.leader_epoch, value.start_offset, &batches, false);
             }
         });
     }
 
-    fn stored(&mut self, of: &SharePartitionKey, start: i64, batches: &[StateBatch], is_all: bool) {
+    fn stored(
+        &mut self,
+        of: &SharePartitionKey,
+        epoch: i32,
+        start: i64,
+        batches: &[StateBatch],
+        is_all: bool,
+    ) {
         let limit = self.limit;
         let page = self.page(of);
         // -1 means unchanged, or not initialized.
@@ -214,6 +223,10 @@ impl Shares {
         for (offset, (count, is_over)) in &acknowledged {
             let known = page.records.entry(*offset).or_default();
             let (before, was_over) = known.stored;
+            // A leader's write can arrive after its later ones. Updates are merged, and the higher delivery count wins.
+            if !is_all && known.stored_in == epoch && *count < before && !*is_over {
+                continue;
+            }
             hold!(
                 37,
                 before <= *count,
@@ -227,6 +240,9 @@ impl Shares {
                 "{offset} of {of} is complete, but no member accepted or rejected it: {known:?}"
             );
             known.stored = (if *count == i16::MAX { before } else { *count }, *is_over);
+            if known.stored != (before, was_over) {
+                known.stored_in = epoch;
+            }
         }
         page.start = start;
         if is_all {
