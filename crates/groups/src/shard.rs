@@ -102,7 +102,10 @@ impl Shard {
     /// previous call. Each affected group reacts on its next heartbeat.
     pub fn configure(&mut self, settings: Settings, changed: &BTreeSet<Arc<str>>) {
         self.context.settings = settings;
-        for group in self.groups.values_mut().filter(|_| !changed.is_empty()) {
+        if changed.is_empty() {
+            return;
+        }
+        for group in self.groups.values_mut() {
             group.topics_changed(changed.iter().map(|topic| &**topic));
         }
     }
