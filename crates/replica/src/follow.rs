@@ -225,6 +225,7 @@ impl Replica {
             }
             Err(error) if is_transient(&error) => {
                 follower.retry_append_later(host.now_ms());
+                self.forget_replayed_producers();
             }
             Err(error) => {
                 follower.append_failed(failure(&error), host.now_ms());
@@ -241,6 +242,10 @@ impl Replica {
         let end = log.log_end();
         let new_end = if log.is_remote(to) { log.log_start() } else { to };
         self.log_start.lowered(new_end);
+        // A release relies on this truncation as it does on the append of a marker.
+        let is_awaited = log.hold().is_some() && log.config().flush_messages < i64::MAX;
+        // A power loss could bring copied batches back below a later high watermark, where nothing removes them.
+        self.import.is_flush_due |= to < end && (is_awaited || is_copied);
         let done = prepare_truncation(log, to, new_end, host)
             .and_then(|()| log.truncate_to(to, host.wall_ms()))
             .and_then(|changed| {
@@ -254,12 +259,10 @@ impl Replica {
                 if log.unverified_gap().is_some_and(|gap| to <= gap) {
                     log.accept_gaps()?;
                 }
-                // A release relies on this truncation as it does on the append of a marker.
-                let is_awaited = log.hold().is_some() && log.config().flush_messages < i64::MAX;
-                // A power loss could bring copied batches back below a later high watermark, where nothing removes them.
-                if changed && (is_awaited || is_copied) {
+                if self.import.is_flush_due {
                     log.sync_emptied_segment()?;
                     log.flush(host.wall_ms())?;
+                    self.import.is_flush_due = false;
                 }
                 Ok(changed)
             });
@@ -267,10 +270,9 @@ impl Replica {
             Ok(changed) => {
                 let now = follower_ends(log);
                 follower.truncated(now, host.now_ms());
+                // An earlier attempt may have truncated the log before it failed.
+                self.forget_replayed_producers();
                 if changed {
-                    // The producers were replayed. At the log start offset, no leader epoch is left to show that they are copied.
-                    self.forget_deleted_transactions(self.leader_epoch);
-                    self.forget_copied_producers();
                     info!("[UnifiedLog partition={self:?}] truncated from {end} to {}", now.end);
                 }
             }

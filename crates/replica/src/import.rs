@@ -28,6 +28,8 @@ pub(crate) struct ImportProgress {
     pub(crate) uploading_end: i64,
     /// Whether `Truncate` or `Finish` has changed the log in this phase. It settles only once the log is flushed.
     is_changed: bool,
+    /// Whether a follower has yet to flush a truncation. A retry finds nothing left to truncate.
+    pub(crate) is_flush_due: bool,
 }
 
 /// The result of [`Replica::import_unflushed`].
@@ -450,15 +452,29 @@ impl Replica {
         self.import.is_changed = false;
     }
 
-    /// Call this in a new leader epoch, and after a truncation. `Finish` reports the producers' IDs, and another jump of the epoch
-    /// follows it.
+    /// Call this in a new leader epoch. `Finish` reports the producers' IDs, and another jump of the epoch follows it.
     pub(crate) fn forget_copied_producers(&mut self) {
+        // Without their leader epochs, all remote batches look copied. They were forgotten before this cluster's first batch.
+        let is_done = self.log.as_ref().is_some_and(|log| {
+            let start = log.local_log_start();
+            log.lacks_remote_epochs() && start < log.log_end() && log.copied_end(self.leader_epoch) <= start
+        });
         if self.import_phase() != Some(Phase::Releasing)
+            && !is_done
             && !mutant::is("release-keeps-producers")
             && let Some(Err(error)) =
                 self.log.as_mut().map(|log| log.forget_copied_producers(self.leader_epoch))
         {
             error!("failed to remove the copied producers of {self:?} from its snapshot: {error}");
+        }
+    }
+
+    /// Call this after a follower's truncation, which replays the copied producers. At the log start offset, no leader epoch is left
+    /// to show the next append that they are copied.
+    pub(crate) fn forget_replayed_producers(&mut self) {
+        self.forget_deleted_transactions(self.leader_epoch);
+        if self.log.as_ref().is_some_and(|log| !log.lacks_remote_epochs()) {
+            self.forget_copied_producers();
         }
     }
 

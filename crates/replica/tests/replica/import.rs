@@ -1,5 +1,7 @@
 //! The partition commands of a restore or a mirror.
 
+mod missed_release;
+
 use std::sync::Arc;
 
 use ottla_config::TopicRules;

@@ -27,6 +27,8 @@ pub(crate) struct Node {
     pub(crate) may_send: Cell<bool>,
     /// The recovery points that the checkpoint was lowered to.
     pub(crate) lowered: RefCell<Vec<i64>>,
+    /// Whether lowering the checkpoint fails.
+    pub(crate) is_full: Cell<bool>,
     pub(crate) is_electable: Cell<Option<bool>>,
     pub(crate) checkpoints: RefCell<CheckpointFiles>,
 }
@@ -67,6 +69,9 @@ impl Host for Node {
     }
 
     fn lower_checkpoints(&self, recovery_point: i64, _: i64) -> Result<(), Error> {
+        if self.is_full.get() {
+            return Err(Error::DiskFull { path: "checkpoint".into() });
+        }
         self.lowered.borrow_mut().push(recovery_point);
         Ok(())
     }
@@ -108,6 +113,7 @@ pub(crate) fn three() -> [Member; 3] {
             now_ms: Cell::new(0),
             may_send: Cell::new(true),
             lowered: RefCell::default(),
+            is_full: Cell::new(false),
             is_electable: Cell::new(Some(false)),
             checkpoints: RefCell::new(checkpoints),
         };
