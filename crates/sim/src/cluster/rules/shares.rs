@@ -38,8 +38,8 @@ struct RecordHistory {
     over: Option<i32>,
     /// The stored delivery count, and whether it is stored as complete.
     stored: (i16, bool),
-    /// The leader epoch in which that last changed.
-    stored_in: i32,
+    /// The leader epoch in which that last changed, and the first delivery count that was stored in it.
+    stored_in: Option<(i32, i16)>,
 }
 
 /// The history of one share partition.
@@ -223,8 +223,9 @@ impl Shares {
         for (offset, (count, is_over)) in &acknowledged {
             let known = page.records.entry(*offset).or_default();
             let (before, was_over) = known.stored;
-            // A leader's write can arrive after its later ones. Updates are merged, and the higher delivery count wins.
-            if !is_all && known.stored_in == epoch && *count < before && !*is_over {
+            // A write that a leader has retried can arrive after its later ones. In a merge, the higher delivery count wins.
+            let first = known.stored_in.filter(|(stored_in, _)| *stored_in == epoch);
+            if !is_all && !*is_over && first.is_some_and(|(_, first)| (first..before).contains(count)) {
                 continue;
             }
             hold!(
@@ -241,7 +242,7 @@ impl Shares {
             );
             known.stored = (if *count == i16::MAX { before } else { *count }, *is_over);
             if known.stored != (before, was_over) {
-                known.stored_in = epoch;
+                known.stored_in = first.or(Some((epoch, *count)));
             }
         }
         page.start = start;
