@@ -27,7 +27,7 @@ pub(crate) struct Node {
     pub(crate) may_send: Cell<bool>,
     /// The recovery points that the checkpoint was lowered to.
     pub(crate) lowered: RefCell<Vec<i64>>,
-    /// Whether lowering the checkpoint fails.
+    /// Whether lowering the cleaner's checkpoint fails, which follows a truncation.
     pub(crate) is_full: Cell<bool>,
     pub(crate) is_electable: Cell<Option<bool>>,
     pub(crate) checkpoints: RefCell<CheckpointFiles>,
@@ -68,8 +68,8 @@ impl Host for Node {
         self.may_send.get()
     }
 
-    fn lower_checkpoints(&self, recovery_point: i64, _: i64) -> Result<(), Error> {
-        if self.is_full.get() {
+    fn lower_checkpoints(&self, recovery_point: i64, first_dirty: i64) -> Result<(), Error> {
+        if self.is_full.get() && first_dirty < i64::MAX {
             return Err(Error::DiskFull { path: "checkpoint".into() });
         }
         self.lowered.borrow_mut().push(recovery_point);
