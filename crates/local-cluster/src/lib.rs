@@ -11,7 +11,7 @@
 //! | `process` | starting, signalling and waiting for a child process |
 //! | `node` | one node: its directory, process and server log |
 //! | `cluster` | all nodes of a cluster |
-//! | `query` | Metadata and DescribeQuorum requests |
+//! | `query` | Metadata, DescribeQuorum and ApiVersions requests |
 //! | `spawner` | the thread that is the parent of every process |
 
 mod cluster;
@@ -28,7 +28,7 @@ pub use cluster::Cluster;
 pub use node::{Node, OPS_FILE};
 pub use ports::{HeldPorts, free_ports};
 pub use process::Process;
-pub use query::{Leader, Partition, View, quorum_leader, view};
+pub use query::{Leader, Partition, View, quorum_leader, view, wait_for_early_fencing};
 pub use spawner::OWNER;
 pub use temporary::Temporary;
 pub use topology::{Quorum, Role, Topology};

@@ -1,14 +1,15 @@
-//! Queries a node for its brokers and leaders with Metadata v1 and DescribeQuorum v0.
+//! Queries a node for its brokers and leaders with Metadata v1, DescribeQuorum v0 and ApiVersions v3.
 //!
 //! The messages are encoded by hand, so that tests built on this crate do not depend on the codec under test.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
 const METADATA: i16 = 3;
+const API_VERSIONS: i16 = 18;
 const DESCRIBE_QUORUM: i16 = 55;
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The maximum response size, which is ample for a local cluster.
@@ -124,6 +125,35 @@ fn read_leader(body: &[u8]) -> Result<Option<Leader>> {
     }
     let leader = Leader { id: at.i32()?, epoch: at.i32()? };
     Ok((leader.id >= 0).then_some(leader))
+}
+
+/// Waits until the controllers on these local ports have contacted all `brokers`, for at most `limit`.
+///
+/// A broker that is killed before then keeps its leaderships until its session expires. Controllers without early fencing
+/// or without a plaintext listener are not waited for.
+pub fn wait_for_early_fencing(controller_ports: &[u16], brokers: &[i32], limit: Duration) {
+    let start = Instant::now();
+    for port in controller_ports {
+        for id in brokers {
+            while limit.checked_sub(start.elapsed()).is_some_and(|left| is_contact_pending(*port, *id, left))
+            {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        }
+    }
+}
+
+fn is_contact_pending(port: u16, broker: i32, limit: Duration) -> bool {
+    const FEATURE: &[u8] = b"ottla.liveness.pending";
+    // The client's software name and version as compact strings, then the empty tagged fields.
+    let mut body = Vec::new();
+    for text in ["ottla-liveness-contact", &broker.to_string()] {
+        body.push(text.len() as u8 + 1);
+        body.extend(text.as_bytes());
+    }
+    body.push(0);
+    send_request(port, API_VERSIONS, 3, true, &body, limit)
+        .is_ok_and(|response| response.windows(FEATURE.len()).any(|bytes| bytes == FEATURE))
 }
 
 /// Sends one request on a new connection and returns the bytes of the response after the correlation id.

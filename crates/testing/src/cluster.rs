@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ottla_broker::Node;
-use ottla_local_cluster::{HeldPorts, Temporary, Topology, view};
+use ottla_local_cluster::{HeldPorts, Temporary, Topology, view, wait_for_early_fencing};
 use ottla_records::uuid_text;
 
 use crate::format::format;
@@ -18,6 +18,8 @@ use crate::{Builder, Error};
 
 /// The time that the nodes get to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that the controllers get to contact the brokers.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A Kafka-compatible cluster whose nodes run on threads of this process.
 ///
@@ -300,7 +302,7 @@ impl Cluster {
     }
 
     /// Waits until every reachable node lists all reachable nodes, so that a client can bootstrap from any of
-    /// them.
+    /// them, and until the controllers would notice a kill immediately.
     fn wait_ready(&self) -> Result<(), Error> {
         let until = Instant::now() + READY_TIMEOUT;
         let reachable: Vec<&NodeSlot> = self.slots.iter().filter(|slot| slot.is_reachable()).collect();
@@ -316,6 +318,9 @@ impl Cluster {
                 thread::sleep(Duration::from_millis(1));
             }
         }
+        let (ports, ids): (Vec<u16>, Vec<i32>) =
+            reachable.iter().map(|slot| (slot.controller_port, slot.id)).unzip();
+        wait_for_early_fencing(&ports, &ids, CONTACT_TIMEOUT);
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use crate::Error;
 pub(crate) struct NodeSlot {
     pub(crate) id: i32,
     pub(crate) port: u16,
-    controller_port: u16,
+    pub(crate) controller_port: u16,
     config: NodeConfig,
     node: Mutex<Option<Arc<Node>>>,
     is_cut: AtomicBool,

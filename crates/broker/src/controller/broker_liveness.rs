@@ -42,6 +42,10 @@ pub(crate) const LIVENESS_SOFTWARE: &str = "ottla-liveness";
 pub(crate) const PEERS_SOFTWARE: &str = "ottla-replication-peers";
 /// How long a broker that does not respond to that request can delay a failover.
 const PEERS_TIMEOUT: Duration = Duration::from_millis(300);
+/// The client software name with which a local cluster asks a controller about the broker whose ID is the software version.
+pub(crate) const CONTACT_SOFTWARE: &str = "ottla-liveness-contact";
+/// The feature that the controller lists until it has contacted that broker.
+pub(crate) const CONTACT_PENDING_FEATURE: &str = "ottla.liveness.pending";
 /// The additional backoff while a broker that seems dead still replicates.
 const REPLICATING_BACKOFF: Duration = Duration::from_millis(50);
 /// The connect timeout.
@@ -59,6 +63,10 @@ impl HeartbeatConnections {
     }
 }
 
+/// The ID and epoch of each watched broker whose first connection was established and checked, or has failed.
+#[derive(Default)]
+pub(super) struct ContactedBrokers(Mutex<BTreeSet<(i32, i64)>>);
+
 /// The task that watches one broker epoch.
 struct Watched {
     epoch: i64,
@@ -74,8 +82,7 @@ impl Drop for Watched {
 /// Watches every unfenced broker until the node stops.
 pub(crate) async fn run(controller: Arc<ControllerHost>) {
     let replicas = &controller.replicas;
-    let config = replicas.config();
-    if !config.roles.controller || !config.quorum.early_fencing {
+    if !is_enabled(replicas) {
         return;
     }
     let mut changes = replicas.image_changes();
@@ -84,6 +91,7 @@ pub(crate) async fn run(controller: Arc<ControllerHost>) {
         changes.mark_unchanged();
         let image = replicas.image();
         watched.retain(|id, watched| is_up(&image, *id, watched.epoch));
+        controller.contacted_brokers.0.lock().retain(|(id, epoch)| is_up(&image, *id, *epoch));
         for (id, broker) in image.brokers.iter() {
             if !broker.fenced && *id != replicas.node_id() && !watched.contains_key(id) {
                 let task = tokio::spawn(watch(controller.clone(), *id, broker.epoch));
@@ -96,6 +104,11 @@ pub(crate) async fn run(controller: Arc<ControllerHost>) {
     }
 }
 
+fn is_enabled(replicas: &ReplicaManager) -> bool {
+    let config = replicas.config();
+    config.roles.controller && config.quorum.early_fencing
+}
+
 fn is_up(image: &Image, id: i32, epoch: i64) -> bool {
     image.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced)
 }
@@ -104,6 +117,7 @@ fn is_up(image: &Image, id: i32, epoch: i64) -> bool {
 async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
     let (replicas, mut watch) = (&controller.replicas, BrokerWatch::default());
     let (own, mut was_direct, mut was_replicating) = (replicas.node_id(), true, false);
+    let note_contact = || controller.contacted_brokers.0.lock().insert((id, epoch));
     loop {
         match connect(replicas, id, "controller", "liveness").await {
             Ok(connection) => {
@@ -115,6 +129,7 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
                     );
                 }
                 watch.connected(is_direct);
+                note_contact();
                 was_replicating = false;
                 let reason = connection.closed().await;
                 watch.closed(matches!(reason, CloseReason::Ended));
@@ -142,6 +157,7 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
             }
             Err(_) => watch.unreachable(),
         }
+        note_contact();
         sleep(Duration::from_millis(watch.backoff_ms(replicas.image().is_active(id)).unsigned_abs())).await;
     }
 }
@@ -225,6 +241,14 @@ pub(super) async fn connect(
 }
 
 impl ControllerHost {
+    /// Returns whether this controller has yet to contact broker `id`. Until then, it cannot fence that broker early.
+    pub(crate) fn is_contact_pending(&self, id: i32) -> bool {
+        let epoch = self.replicas.image().broker(id).map(|broker| broker.epoch);
+        is_enabled(&self.replicas)
+            && id != self.replicas.node_id()
+            && epoch.is_none_or(|epoch| !self.contacted_brokers.0.lock().contains(&(id, epoch)))
+    }
+
     /// Notes that a heartbeat of broker `id` came on the connection that owns `token`.
     pub(crate) fn note_heartbeat_connection(&self, id: i32, token: &Arc<()>) {
         let mut tokens = self.heartbeat_connections.0.lock();

@@ -170,6 +170,7 @@ pub(crate) struct ControllerHost {
     metrics: Arc<ControllerMetrics>,
     heartbeats: heartbeats::Heartbeats,
     heartbeat_connections: broker_liveness::HeartbeatConnections,
+    contacted_brokers: broker_liveness::ContactedBrokers,
     /// The advertised listeners of this node's controller.
     controllers: Vec<Listener>,
     /// The broker state for registration and heartbeats.

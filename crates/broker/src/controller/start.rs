@@ -162,6 +162,7 @@ impl ControllerHost {
             metrics,
             heartbeats: super::heartbeats::Heartbeats::new(replicas.clone()),
             heartbeat_connections: Default::default(),
+            contacted_brokers: Default::default(),
             controllers,
             replicas: replicas.clone(),
             publisher: Mutex::new(Some((publisher, publisher_inbox))),

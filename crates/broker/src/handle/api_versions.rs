@@ -7,7 +7,8 @@ use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
 
 use super::envelope::is_forwardable;
 use crate::controller::broker_liveness::{
-    LIVENESS_SOFTWARE, PEERS_SOFTWARE, client_address_feature, peer_feature, replication_peers,
+    CONTACT_PENDING_FEATURE, CONTACT_SOFTWARE, LIVENESS_SOFTWARE, PEERS_SOFTWARE, client_address_feature,
+    peer_feature, replication_peers,
 };
 use crate::reply::{CloseReason, Outcome, ReplyTo};
 use crate::request::Call;
@@ -48,15 +49,34 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Cl
         let (name, LevelRange { min, max }) = (features::IMPORT.to_owned(), features::IMPORT_LEVELS);
         response.supported_features.push(SupportedFeatureKey { name, min_version: min, max_version: max });
     }
-    if request.client_software_name == LIVENESS_SOFTWARE {
-        let name = client_address_feature(call.context.address);
-        response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version: 1 });
-    }
-    if request.client_software_name == PEERS_SOFTWARE && may_be_controller(call) {
-        let feature = |id| SupportedFeatureKey { name: peer_feature(id), min_version: 1, max_version: 1 };
-        response.supported_features.extend(replication_peers(&services.replicas).into_iter().map(feature));
-    }
+    let liveness = liveness_features(call, &request).into_iter();
+    response.supported_features.extend(liveness.map(|name| SupportedFeatureKey {
+        name,
+        min_version: 1,
+        max_version: 1,
+    }));
     call.reply(&response)
+}
+
+/// Returns the names of the features that respond to a query of early fencing.
+fn liveness_features(call: &Call<'_>, request: &ApiVersionsRequestView<'_>) -> Vec<String> {
+    let services = call.services();
+    let is_pending = |id: &str| id.parse().is_ok_and(|id| services.controller().is_contact_pending(id));
+    match request.client_software_name {
+        LIVENESS_SOFTWARE => vec![client_address_feature(call.context.address)],
+        PEERS_SOFTWARE if may_be_controller(call) => {
+            replication_peers(&services.replicas).into_iter().map(peer_feature).collect()
+        }
+        // Only for local clients, because ApiVersions needs no authentication.
+        CONTACT_SOFTWARE
+            if call.context.listener == Listener::Controller
+                && call.context.address.ip().to_canonical().is_loopback()
+                && is_pending(request.client_software_version) =>
+        {
+            vec![CONTACT_PENDING_FEATURE.to_owned()]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Returns whether the client has authenticated on the inter-broker listener. ApiVersions is also served before that.

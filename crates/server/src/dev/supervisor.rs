@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ottla_local_cluster::{Cluster, Leader, Node, View, quorum_leader, view};
+use ottla_local_cluster::{Cluster, Leader, Node, View, quorum_leader, view, wait_for_early_fencing};
 use time::{OffsetDateTime, UtcOffset};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -25,6 +25,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between two polls of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The time that the controllers get to contact the brokers.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of one request of a poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -146,7 +148,15 @@ fn wait_ready(cluster: &mut Cluster, events: &Receiver<Event>, observer: &Observ
 fn check_ready(cluster: &mut Cluster, observer: &Observer) -> anyhow::Result<()> {
     let step = Duration::from_millis(200);
     match observer {
-        Observer::Plain => cluster.wait_ready(step),
+        Observer::Plain => {
+            cluster.wait_ready(step)?;
+            let running = || cluster.nodes().iter().filter(|node| node.is_running());
+            let controllers: Vec<u16> = running().filter_map(|node| node.controller_port).collect();
+            let brokers: Vec<i32> =
+                running().filter(|node| node.port.is_some()).map(|node| node.id).collect();
+            wait_for_early_fencing(&controllers, &brokers, CONTACT_TIMEOUT);
+            Ok(())
+        }
         Observer::Admin(_) => check_brokers(cluster, observer, step),
     }
 }

@@ -105,6 +105,28 @@ fn commands_control_nodes_and_eof_stops_the_cluster() -> Result<()> {
 }
 
 #[test]
+fn node_killed_as_soon_as_the_cluster_is_ready_is_fenced_early() -> Result<()> {
+    // The kill races with the controllers' first connections, so one round proves little.
+    for id in (1..=3).cycle().take(12) {
+        let mut dev = Dev::start(&["--ephemeral", "--override", "broker.session.timeout.ms=600000"])?;
+        dev.line()?;
+        let state = dev.send(&format!("kill {id}"))?;
+        let dir = Path::new(state["dir"].as_str().context("a directory")?);
+        let has_fenced = |node: i32| {
+            std::fs::read_to_string(dir.join(format!("node-{node}/server.log")))
+                .is_ok_and(|log| log.contains(&format!("early fencing of broker {id}")))
+        };
+        let start = Instant::now();
+        while !(1..=3).any(has_fenced) {
+            ensure!(start.elapsed() < LIMIT, "broker {id} was not fenced early");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        dev.end()?;
+    }
+    Ok(())
+}
+
+#[test]
 fn one_node_with_a_directory_of_its_own_keeps_it() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let data = dir.path().join("data");
