@@ -376,7 +376,7 @@ impl World {
     fn one_reads(&self) {
         let (mut readers, mut processes) = (BTreeMap::new(), BTreeMap::new());
         for me in self.consumers.iter().filter(|me| !me.positions.is_empty() || !me.copies.all.is_empty()) {
-            if !self.rules.is_consumer(&group_name(me.group), &me.id) {
+            if !self.rules.is_consumer(&group_name(me.group), &me.id, me.epoch) {
                 continue;
             }
             for partition in me.positions.keys() {

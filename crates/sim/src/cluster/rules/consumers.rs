@@ -131,6 +131,8 @@ pub struct Consumers {
     processes: BTreeMap<(String, String), String>,
     /// Each member's partitions, including those pending revocation.
     has: BTreeMap<(String, String), Has>,
+    /// The epoch in which each member was last added to its group.
+    joined: BTreeMap<(String, String), i32>,
     /// Every assignment that each member has had, with its epoch.
     given: BTreeMap<(String, String), Vec<(i32, Has)>>,
 }
@@ -171,12 +173,16 @@ impl Consumers {
             }
         }
         self.given.entry(place.clone()).or_default().push((epoch, assigned));
-        self.has.insert(place, has);
+        if self.has.insert(place.clone(), has).is_none() {
+            self.joined.insert(place, epoch);
+        }
     }
 
-    /// Returns true if the group currently has this member.
-    pub fn has_member(&self, group: &str, member: &str) -> bool {
-        self.has.contains_key(&(group.to_owned(), member.to_owned()))
+    /// Returns true if the group has had this member ever since `epoch`. A late request to join can add a removed member again,
+    /// before that member knows of its removal.
+    pub fn has_member(&self, group: &str, member: &str, epoch: i32) -> bool {
+        let place = (group.to_owned(), member.to_owned());
+        self.has.contains_key(&place) && self.joined[&place] <= epoch
     }
 
     /// Checks that the epoch and assignment sent to a member were stored.

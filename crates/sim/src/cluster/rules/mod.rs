@@ -235,9 +235,9 @@ impl Rules {
 
     /// Returns true if the committed log has this consumer or streams group member. Always false once records
     /// of its partition were lost.
-    pub fn is_consumer(&self, group: &str, member: &str) -> bool {
+    pub fn is_consumer(&self, group: &str, member: &str, epoch: i32) -> bool {
         self.group_histories.iter().any(|(key, group_history)| {
-            group_history.consumers.has_member(group, member) && !self.has_lost_groups(*key)
+            group_history.consumers.has_member(group, member, epoch) && !self.has_lost_groups(*key)
         })
     }
 
