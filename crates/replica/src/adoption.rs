@@ -111,6 +111,8 @@ impl Replica {
                 lost.len()
             );
         }
+        // Only now, because a producer with an open transaction stays.
+        self.forget_copied_producers();
         self.tier_hold = next;
     }
 
@@ -154,7 +156,6 @@ impl Replica {
             segment.end_offset
         );
         self.abort_lost_transactions(hold, host);
-        self.forget_copied_producers();
         self.restore_remote_epochs(remote).map(|()| true)
     }
 
