@@ -46,6 +46,35 @@ pub struct Fetched<'a> {
     pub log_start: i64,
 }
 
+/// What remains of a truncation that failed after it had removed records. A retry finds nothing left to truncate.
+#[derive(Debug, Default)]
+pub(crate) struct Truncation {
+    is_unfinished: bool,
+    is_flush_due: bool,
+}
+
+impl Truncation {
+    /// Runs the steps that follow the removal of the records from `to` on.
+    fn finish(&mut self, log: &mut Log, to: i64, host: &impl Host) -> Result<(), Error> {
+        let first_dirty = match mutant::is("compaction-outlives-truncation") {
+            true => i64::MAX,
+            false => log.first_dirty(),
+        };
+        if !mutant::is("checkpoint-outlives-truncation") {
+            host.lower_checkpoints(log.recovery_point(), first_dirty)?;
+        }
+        if log.unverified_gap().is_some_and(|gap| to <= gap) {
+            log.accept_gaps()?;
+        }
+        if self.is_flush_due {
+            log.sync_emptied_segment()?;
+            log.flush(host.wall_ms())?;
+        }
+        *self = Truncation::default();
+        Ok(())
+    }
+}
+
 impl Replica {
     /// Returns the next request for the leader, after truncating the local log if that is due.
     pub fn next_request(&mut self, host: &impl Host) -> FollowerRequest {
@@ -55,6 +84,13 @@ impl Replica {
             let now_ms = host.now_ms();
             let wait = FollowerRequest::Wait { until_ms: now_ms + METADATA_WAIT_MS };
             match follower.next(now_ms) {
+                // The fetch offset may be the log end from before that truncation.
+                Next::Fetch(_) if self.truncation.is_unfinished => {
+                    match self.log.as_ref().map(Log::log_end) {
+                        Some(end) => self.truncate(end, host),
+                        None => return FollowerRequest::Nothing,
+                    }
+                }
                 Next::Fetch(fetch)
                     if follower.is_start_unverified() && !mutant::is("empty-log-unverified") =>
                 {
@@ -245,27 +281,11 @@ impl Replica {
         // A release relies on this truncation as it does on the append of a marker.
         let is_awaited = log.hold().is_some() && log.config().flush_messages < i64::MAX;
         // A power loss could bring copied batches back below a later high watermark, where nothing removes them.
-        self.import.is_flush_due |= to < end && (is_awaited || is_copied);
+        self.truncation.is_flush_due |= to < end && (is_awaited || is_copied);
         let done = prepare_truncation(log, to, new_end, host)
             .and_then(|()| log.truncate_to(to, host.wall_ms()))
-            .and_then(|changed| {
-                let first_dirty = match mutant::is("compaction-outlives-truncation") {
-                    true => i64::MAX,
-                    false => log.first_dirty(),
-                };
-                if !mutant::is("checkpoint-outlives-truncation") {
-                    host.lower_checkpoints(log.recovery_point(), first_dirty)?;
-                }
-                if log.unverified_gap().is_some_and(|gap| to <= gap) {
-                    log.accept_gaps()?;
-                }
-                if self.import.is_flush_due {
-                    log.sync_emptied_segment()?;
-                    log.flush(host.wall_ms())?;
-                    self.import.is_flush_due = false;
-                }
-                Ok(changed)
-            });
+            .and_then(|changed| self.truncation.finish(log, to, host).map(|()| changed));
+        self.truncation.is_unfinished |= done.is_err() && log.log_end() != end;
         match done {
             Ok(changed) => {
                 let now = follower_ends(log);
@@ -282,6 +302,16 @@ impl Replica {
                 follower.truncation_failed();
                 error!("[UnifiedLog partition={self:?}] failed to truncate to offset {to}: {error}");
             }
+        }
+    }
+
+    /// Finishes a failed truncation for a leader. A follower does that before it fetches.
+    pub(crate) fn finish_truncation(&mut self, host: &impl Host) {
+        let Some(log) = self.log.as_mut().filter(|_| self.truncation.is_unfinished) else { return };
+        if let Err(error) = self.truncation.finish(log, log.log_end(), host) {
+            warn!(
+                "[UnifiedLog partition={self:?}] failed to finish a truncation: {error}; retrying at the next retention check"
+            );
         }
     }
 

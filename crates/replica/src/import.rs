@@ -28,8 +28,6 @@ pub(crate) struct ImportProgress {
     pub(crate) uploading_end: i64,
     /// Whether `Truncate` or `Finish` has changed the log in this phase. It settles only once the log is flushed.
     is_changed: bool,
-    /// Whether a follower has yet to flush a truncation. A retry finds nothing left to truncate.
-    pub(crate) is_flush_due: bool,
 }
 
 /// The result of [`Replica::import_unflushed`].
@@ -457,7 +455,10 @@ impl Replica {
         // Without their leader epochs, all remote batches look copied. They were forgotten before this cluster's first batch.
         let is_done = self.log.as_ref().is_some_and(|log| {
             let start = log.local_log_start();
-            log.lacks_remote_epochs() && start < log.log_end() && log.copied_end(self.leader_epoch) <= start
+            let first_known = log.epochs().first().map_or(start, |first| first.start_offset.min(start));
+            log.lacks_remote_epochs()
+                && start < log.log_end()
+                && log.copied_end(self.leader_epoch) <= first_known
         });
         if self.import_phase() != Some(Phase::Releasing)
             && !is_done

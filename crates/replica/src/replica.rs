@@ -11,6 +11,7 @@ use crate::adoption::TierHold;
 use crate::copied_tail::CopiedTail;
 use crate::effects::{Effects, NotifiedOffsets};
 use crate::flush::SegmentFlush;
+use crate::follow::Truncation;
 use crate::host::Host;
 use crate::import::ImportProgress;
 use crate::log_start::LogStartCheckpoint;
@@ -35,6 +36,7 @@ pub struct Replica {
     pub(crate) log_start: LogStartCheckpoint,
     pub(crate) import: ImportProgress,
     pub(crate) copied_tail: CopiedTail,
+    pub(crate) truncation: Truncation,
 }
 
 impl Replica {
@@ -57,6 +59,7 @@ impl Replica {
             log_start: LogStartCheckpoint::UNTRACKED,
             import: ImportProgress::default(),
             copied_tail: CopiedTail::None,
+            truncation: Truncation::default(),
         }
     }
 

@@ -40,6 +40,7 @@ impl Replica {
         if self.leader().is_none() {
             self.flush_before_new_role(host);
         }
+        self.finish_truncation(host);
         if self.import_phase() != Some(Phase::Releasing) {
             self.forget_deleted_transactions(assignment.leader_epoch);
         }

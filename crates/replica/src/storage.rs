@@ -33,6 +33,9 @@ impl Replica {
         self.apply_tiering(host);
         let done = act(self.log.as_mut()?);
         self.log_start_moved(host);
+        if self.leader().is_some() {
+            self.finish_truncation(host);
+        }
         Some(done)
     }
 

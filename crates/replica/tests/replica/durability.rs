@@ -1,6 +1,11 @@
 //! Rolled segments are flushed in every role, and a follower does not fetch past a gap that may be a hole.
 
-use ottla_log::LogConfig;
+use std::io::{ErrorKind, IoSlice};
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_log::fs::{Disk, Fault, OpenMode, SimDisk};
+use ottla_log::{DirOptions, LogConfig, LogDir};
 use ottla_replica::FollowerRequest;
 
 use crate::support::{Member, led_by_one, three};
@@ -55,20 +60,59 @@ fn with_flush_messages_a_record_is_committed_only_after_the_leaders_flush() {
     assert_eq!(leader.high_watermark(), 2);
 }
 
-/// Loses the middle segment's record in a log without boundary files, as Apache Kafka writes it.
-fn recover_with_a_hole(member: &mut Member) {
+/// Loses the middle segment's record in a log without boundary files, as Apache Kafka writes it. Returns the log's new disk.
+fn recover_with_a_hole(member: &mut Member) -> SimDisk {
     let log = member.replica.end().unwrap();
-    let (dir, path, config) = (log.dir().clone(), log.path().to_owned(), log.config().clone());
-    drop(log);
-    for file in std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()) {
-        if file.extension().is_some_and(|extension| extension == "deleted") {
-            std::fs::remove_file(file).unwrap();
+    let (disk, config) = (SimDisk::new(), log.config().clone());
+    disk.create_dir(Path::new("/d")).unwrap();
+    let dir =
+        LogDir::open(Path::new("/d"), DirOptions { disk: Arc::new(disk.clone()), ..DirOptions::default() })
+            .unwrap();
+    let path = Path::new("/d/t-0");
+    disk.create_dir(path).unwrap();
+    for (base, _) in log.segments() {
+        let name = format!("{base:020}.log");
+        let copy = disk.open(&path.join(&name), OpenMode::Create).unwrap();
+        if base != 1 {
+            copy.write_at(&mut [IoSlice::new(&std::fs::read(log.path().join(name)).unwrap())], 0).unwrap();
         }
     }
-    std::fs::write(path.join("00000000000000000001.log"), "").unwrap();
     let options = ottla_log::OpenOptions::new(config.into(), 0, false);
     let (log, _) = ottla_log::Log::open(&dir, &ottla_log::PartitionDir::current("t", 0), &options).unwrap();
     member.replica = ottla_replica::Replica::new(log, member.config.clone());
+    disk
+}
+
+#[test]
+fn a_follower_fetches_an_unverified_gap_again_after_a_full_disk_at_any_step() {
+    let mut recovered = 0;
+    for step in 0.. {
+        let (_, mut follower) = with_three_segments();
+        let disk = recover_with_a_hole(&mut follower);
+        follower.follow(1, 1);
+        // With these, the truncation ends with a flush, which writes the leader epochs.
+        let log = follower.replica.log_mut().unwrap();
+        log.set_config(LogConfig { flush_messages: 1, ..log.config().clone() }.into());
+        log.set_hold(Some(0));
+        log.begin_epoch(2);
+        let failing = disk.calls() + step;
+        disk.fail_at(failing, Fault::Error(ErrorKind::StorageFull));
+        let _ = follower.replica.next_request(&follower.node);
+        if disk.calls() <= failing {
+            break;
+        }
+        follower.node.now_ms.set(10_000);
+        match follower.replica.next_request(&follower.node) {
+            FollowerRequest::Fetch(fetch) => assert_eq!(fetch.offset, 1, "step {step}"),
+            // The log directory went offline.
+            FollowerRequest::Nothing => continue,
+            other => panic!("step {step}: {other:?}"),
+        }
+        let later = disk.stat(Path::new("/d/t-0/00000000000000000002.log")).unwrap();
+        assert!(later.is_none(), "step {step}: a restart would bring the truncated segment back");
+        recovered += 1;
+    }
+    assert!(recovered > 0);
 }
 
 #[test]

@@ -206,7 +206,8 @@ impl Follower {
 
     /// Starts the fetch backoff. Call it also when a request gets no response.
     pub fn delay(&mut self, now_ms: i64) {
-        self.delayed_until = Some(now_ms.saturating_add(self.settings.fetch_backoff_ms));
+        // Without any backoff, a failing truncation would be retried in a busy loop.
+        self.delayed_until = Some(now_ms.saturating_add(self.settings.fetch_backoff_ms.max(1)));
     }
 
     fn fail(&mut self, failure: Failure) {
