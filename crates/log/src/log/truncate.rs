@@ -18,7 +18,8 @@ impl Log {
     /// checkpoint would cover records that are not durable.
     ///
     /// A truncation cannot stop halfway, so it waits for file descriptors; see
-    /// [`LogDir::check_descriptors`](crate::LogDir::check_descriptors).
+    /// [`LogDir::check_descriptors`](crate::LogDir::check_descriptors). If a full copy-on-write file system refuses to remove
+    /// or shorten a file, the log directory goes offline.
     ///
     /// # Panics
     /// If `offset` is negative.
@@ -33,8 +34,21 @@ impl Log {
         if self.segments[0].base > offset {
             let keeps_start = self.is_remote(offset) && !mutant::is("tier-truncation-raises-start");
             self.truncate_fully(if keeps_start { self.start } else { offset }, now_ms)?;
-            return Ok(true);
+        } else {
+            self.remove_from(offset, now_ms).inspect_err(|error| self.prevent_retry(error))?;
         }
+        Ok(true)
+    }
+
+    /// Takes the directory offline if the caller would go on after this error, with a log that is half truncated.
+    fn prevent_retry(&self, error: &Error) {
+        if error.is_transient() {
+            self.dir.mark_offline(|| error.to_string());
+        }
+    }
+
+    /// Removes the records from `offset` on, which is in a local segment.
+    fn remove_from(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         self.truncations += 1;
         self.recent.clear();
         let keep = self.segment_at(offset) + 1;
@@ -63,7 +77,7 @@ impl Log {
         self.epochs.truncate_end(offset);
         if mutant::is("producers-outlive-truncation") {
             self.producers.end_offset = self.end;
-            return Ok(true);
+            return Ok(());
         }
         self.rebuild_producers(now_ms)?;
         if is_below_epochs {
@@ -73,7 +87,7 @@ impl Log {
                 written => written?,
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Removes all records and restarts the log at `offset`. The caller must checkpoint the recovery point,
@@ -112,7 +126,7 @@ impl Log {
                 return Err(error);
             }
         }
-        self.remove_snapshots(|_| true)?;
+        self.remove_snapshots(|_| true).inspect_err(|error| self.prevent_retry(error))?;
         self.producers.clear(offset);
         self.start = offset;
         self.end = offset;

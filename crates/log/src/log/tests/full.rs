@@ -72,6 +72,50 @@ fn segments_are_removed_immediately_if_the_rename_hits_a_full_disk() {
     assert_eq!(bench.open(false, 0).0.log_start(), 20);
 }
 
+/// A log of ten aborted transactions of producer 7, each with one record.
+fn log_of_transactions() -> (Bench, Log) {
+    let (bench, mut log) = empty_log(config());
+    for sequence in 0..10 {
+        append(&mut log, &transactional(7, 0, sequence, 1)).unwrap();
+        end_transaction(&mut log, 7, false);
+    }
+    (bench, log)
+}
+
+#[test]
+fn truncation_works_on_a_full_disk() {
+    for offset in 0..20 {
+        let (bench, mut log) = log_of_transactions();
+        bench.disk.set_free_space(Some(0));
+        log.truncate_to(offset, NOW).unwrap();
+        assert_eq!((log.log_end(), log.dir().offline().is_none()), (offset, true));
+    }
+}
+
+#[test]
+fn a_truncation_that_stops_halfway_takes_the_directory_offline() {
+    let mut stopped = 0;
+    for step in 0.. {
+        let (bench, mut log) = log_of_transactions();
+        let failing = bench.disk.calls() + step;
+        bench.disk.fail_at(failing, Fault::Error(std::io::ErrorKind::StorageFull));
+        let _ = log.truncate_to(4, NOW);
+        if log.dir().offline().is_some() {
+            stopped += 1;
+            continue;
+        }
+        assert_eq!(
+            (log.log_end(), log.producer(7).map(|it| it.last_sequence())),
+            (4, Some(1)),
+            "step {step}"
+        );
+        if bench.disk.calls() <= failing {
+            break;
+        }
+    }
+    assert!(stopped > 0);
+}
+
 #[test]
 fn full_truncation_works_on_a_full_disk() {
     let (bench, mut log) = filled_log(config(), 3, 5);
