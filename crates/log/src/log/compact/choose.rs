@@ -192,7 +192,7 @@ impl Log {
             sources: sources.collect(),
             dirty,
             first_dirty,
-            high_watermark: self.high_watermark,
+            reachable_ends: [self.high_watermark, self.recovery_point],
             producers: producers.collect(),
             aborted: aborted
                 .map(|segment| Aborted {

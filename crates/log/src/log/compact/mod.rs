@@ -181,7 +181,9 @@ pub struct Compaction {
     /// The index in `sources` of the segment with the first dirty offset.
     dirty: usize,
     first_dirty: Offset,
-    high_watermark: Offset,
+    /// The offsets that readers must be able to reach: the high watermark, and the recovery point, where the log may end after a
+    /// power loss.
+    reachable_ends: [Offset; 2],
     /// The batch of each producer that must survive so that its state can be rebuilt after a restart.
     producers: HashMap<ProducerId, LastOfProducer, FixedState>,
     /// The transaction indexes of all segments, including those after the cleanable range.

@@ -253,7 +253,7 @@ impl Compaction {
     }
 
     /// Whether a batch is kept as an empty header after its records are discarded: it is its producer's last
-    /// batch, or the last one below the high watermark, which consumers need to reach the end.
+    /// batch, or one that consumers and followers need to reach the end.
     pub(super) fn retains_empty_batch(&self, batch: &Batch<'_>) -> bool {
         let of_producer = batch.has_producer_id()
             && !mutant::is("producer-compacted-away")
@@ -261,6 +261,6 @@ impl Compaction {
                 Some(offset) => batch.last_offset() == offset,
                 None => batch.is_control() && batch.producer_epoch == last.epoch,
             });
-        of_producer || batch.next_offset() == self.high_watermark
+        of_producer || self.reachable_ends.contains(&batch.next_offset())
     }
 }

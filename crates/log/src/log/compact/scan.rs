@@ -81,10 +81,10 @@ impl Compaction {
     }
 
     /// Returns the sorted last offsets of the batches that must be [kept even if
-    /// empty](Compaction::leaves_a_trace).
+    /// empty](Compaction::retains_empty_batch).
     fn needed(&self) -> Vec<Offset> {
         let ends = self.producers.values().filter_map(|last| last.data);
-        let mut needed: Vec<Offset> = ends.chain([self.high_watermark - 1]).collect();
+        let mut needed: Vec<Offset> = ends.chain(self.reachable_ends.map(|end| end - 1)).collect();
         needed.sort_unstable();
         needed
     }

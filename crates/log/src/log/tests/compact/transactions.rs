@@ -107,7 +107,7 @@ fn producer_state_survives_compaction() {
 }
 
 #[test]
-fn last_batch_below_the_high_watermark_is_kept() {
+fn last_batch_below_the_high_watermark_or_the_recovery_point_is_kept() {
     let mut log = Bench::new(config()).create();
     put(&mut log, &[("a", "1")]);
     put(&mut log, &[("a", "")]);
@@ -115,5 +115,11 @@ fn last_batch_below_the_high_watermark_is_kept() {
     assert_eq!(again(&mut log, NOW), ["1 x1 until 1000"]);
     assert_eq!(again(&mut log, NOW + 1000), ["1 x0"], "it is the last batch below the high watermark");
     put(&mut log, &[("b", "1")]);
+    assert_eq!(
+        again(&mut log, NOW + 1000),
+        ["1 x0", "2 x1"],
+        "a power loss could make it the last one again"
+    );
+    log.flush(NOW).unwrap();
     assert_eq!(again(&mut log, NOW + 1000), ["2 x1"]);
 }
