@@ -12,6 +12,8 @@ const METADATA: i16 = 3;
 const API_VERSIONS: i16 = 18;
 const DESCRIBE_QUORUM: i16 = 55;
 const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The time that the controllers get to contact the brokers.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum response size, which is ample for a local cluster.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
@@ -127,15 +129,17 @@ fn read_leader(body: &[u8]) -> Result<Option<Leader>> {
     Ok((leader.id >= 0).then_some(leader))
 }
 
-/// Waits until the controllers on these local ports have contacted all `brokers`, for at most `limit`.
+/// Waits until the controllers on these local ports have contacted all `brokers`, for at most 10 seconds.
 ///
 /// A broker that is killed before then keeps its leaderships until its session expires. Controllers without early fencing
 /// or without a plaintext listener are not waited for.
-pub fn wait_for_early_fencing(controller_ports: &[u16], brokers: &[i32], limit: Duration) {
+pub fn wait_for_early_fencing(controller_ports: &[u16], brokers: &[i32]) {
     let start = Instant::now();
     for port in controller_ports {
         for id in brokers {
-            while limit.checked_sub(start.elapsed()).is_some_and(|left| is_contact_pending(*port, *id, left))
+            while CONTACT_TIMEOUT
+                .checked_sub(start.elapsed())
+                .is_some_and(|left| is_contact_pending(*port, *id, left))
             {
                 std::thread::sleep(Duration::from_millis(1));
             }

@@ -18,8 +18,6 @@ use crate::{Builder, Error};
 
 /// The time that the nodes get to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time that the controllers get to contact the brokers.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A Kafka-compatible cluster whose nodes run on threads of this process.
 ///
@@ -320,7 +318,7 @@ impl Cluster {
         }
         let (ports, ids): (Vec<u16>, Vec<i32>) =
             reachable.iter().map(|slot| (slot.controller_port, slot.id)).unzip();
-        wait_for_early_fencing(&ports, &ids, CONTACT_TIMEOUT);
+        wait_for_early_fencing(&ports, &ids);
         Ok(())
     }
 }

@@ -25,8 +25,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between two polls of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The time that the controllers get to contact the brokers.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of one request of a poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -154,7 +152,7 @@ fn check_ready(cluster: &mut Cluster, observer: &Observer) -> anyhow::Result<()>
             let controllers: Vec<u16> = running().filter_map(|node| node.controller_port).collect();
             let brokers: Vec<i32> =
                 running().filter(|node| node.port.is_some()).map(|node| node.id).collect();
-            wait_for_early_fencing(&controllers, &brokers, CONTACT_TIMEOUT);
+            wait_for_early_fencing(&controllers, &brokers);
             Ok(())
         }
         Observer::Admin(_) => check_brokers(cluster, observer, step),
