@@ -256,7 +256,8 @@ impl Log {
             transaction_index: (!segment.aborted.is_empty())
                 .then(|| index(FileKind::TxnIndex))
                 .transpose()?,
-            max_timestamp: segment.age_timestamp(files)?,
+            // A damaged time index must not make the remote segment expire early.
+            max_timestamp: segment.age_timestamp(files)?.max(segment.sampled_timestamp(files)?.unwrap_or(-1)),
             prefix,
         }))
     }

@@ -78,6 +78,20 @@ fn truncating_into_remote_records_keeps_the_log_start_offset() {
 }
 
 #[test]
+fn a_damaged_time_index_does_not_age_an_uploaded_segment() {
+    let (bench, mut log) = filled_log(four_batch_segments(), 5, 5);
+    let expected = log.export_segment(0, NOW).unwrap().unwrap().max_timestamp;
+    log.flush(NOW).unwrap();
+    drop(log);
+    bench.overwrite(
+        "00000000000000000000.timeindex",
+        &[&1_i64.to_be_bytes()[..], &4_i32.to_be_bytes()].concat(),
+    );
+    let (mut log, _) = bench.open(false, 25);
+    assert_eq!(log.export_segment(0, NOW).unwrap().unwrap().max_timestamp, expected);
+}
+
+#[test]
 fn a_missing_or_damaged_producer_snapshot_is_rebuilt_for_the_upload() {
     let bench = bench();
     let mut log = filled(&bench);
