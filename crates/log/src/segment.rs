@@ -61,10 +61,21 @@ impl Segment {
 
     /// Creates the files of a new segment, truncating any that exist.
     pub(crate) fn create(files: SegmentFiles<'_>, now_ms: i64) -> Result<Segment, Error> {
-        for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
-            files.create(kind)?;
+        const KINDS: [FileKind; 3] = [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log];
+        let mut created = 0;
+        let result = KINDS
+            .iter()
+            .try_for_each(|kind| files.create(*kind).map(|_| created += 1))
+            .and_then(|()| files.dir.remove_file(&files.path_of(FileKind::TxnIndex)));
+        // The next roll may be at another offset. An index without a log file would then look like a lost segment.
+        if result.as_ref().is_err_and(Error::is_transient) && files.suffix.is_empty() {
+            for kind in KINDS[..created].iter().rev() {
+                files.close(*kind);
+                let removed = files.dir.remove_file(&files.path_of(*kind));
+                removed.inspect_err(|error| files.dir.mark_offline(|| error.to_string()))?;
+            }
         }
-        files.dir.remove_file(&files.path_of(FileKind::TxnIndex))?;
+        result?;
         let mut segment = Segment::unchecked(files, 0, now_ms);
         segment.latest = Some(segment.no_timestamp());
         Ok(segment)

@@ -117,7 +117,12 @@ impl AbortedIndex {
             files.create(KIND)?;
         }
         let bytes: Vec<u8> = self.pending.iter().flat_map(AbortedTxn::encode).collect();
-        files.write(KIND, &bytes, u64::from(self.entries) * SIZE)?;
+        let position = u64::from(self.entries) * SIZE;
+        // During a rebuild, the old entries after `position` must stay.
+        files.write(KIND, &bytes, position).map_err(|error| match self.stale {
+            0 => files.undo_write(KIND, position, error),
+            _ => error,
+        })?;
         let written = self.pending.len() as u32;
         self.entries += written;
         self.stale = self.stale.saturating_sub(written);

@@ -133,6 +133,20 @@ impl SegmentFiles<'_> {
         cut.or_else(|error| self.dir.changed("truncate", &self.path_of(kind), Err(error)))
     }
 
+    /// Removes what a write that failed on a full disk has left after `len` bytes, and returns the error to report. If those bytes
+    /// stay, the directory goes offline: a shorter write would not cover them.
+    #[cold]
+    pub(crate) fn undo_write(&self, kind: FileKind, len: u64, error: Error) -> Error {
+        if matches!(error, Error::DiskFull { .. })
+            && let Err(failed) = self.truncate(kind, len)
+            && !self.len(kind).is_ok_and(|now| now == Some(len))
+        {
+            self.dir.mark_offline(|| failed.to_string());
+            return failed;
+        }
+        error
+    }
+
     /// Durably truncates the log file. A power loss could otherwise restore the removed batches beside those that replace
     /// them, and if their offsets line up, recovery cannot tell them apart.
     ///
@@ -220,7 +234,8 @@ impl<E: Entry> Index<E> {
         }
         let mut bytes = Vec::with_capacity(self.pending.len() * E::SIZE);
         self.pending.iter().for_each(|entry| entry.encode(&mut bytes));
-        files.write(E::KIND, &bytes, u64::from(self.written) * E::SIZE as u64)?;
+        let position = u64::from(self.written) * E::SIZE as u64;
+        files.write(E::KIND, &bytes, position).map_err(|error| files.undo_write(E::KIND, position, error))?;
         self.written += self.pending.len() as u32;
         self.pending = Vec::new();
         Ok(())

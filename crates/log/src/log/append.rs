@@ -268,6 +268,7 @@ impl Log {
             if !self.producers.is_empty() && is_jump(self.epoch_before(self.end), first.leader_epoch) {
                 self.forget_producers_before(self.end)?;
             }
+            let previous_base = self.active().base;
             any_rolled |= self.roll_if_needed(
                 now_ms,
                 first.size as usize,
@@ -275,32 +276,49 @@ impl Log {
                 first.last_offset,
                 first.base_offset,
             )?;
-            let (mut run, mut len) = (1, first.size as usize);
-            while let Some(batch) = written.get(run) {
-                let size = len + batch.size as usize;
-                if is_jump(Some(written[run - 1].leader_epoch), batch.leader_epoch)
-                    || self.should_roll(now_ms, size, batch.max_timestamp, batch.last_offset)?
-                {
-                    break;
-                }
-                (run, len) = (run + 1, size);
-            }
-            let (now, later) = written.split_at(run);
-            let last_offset = now[run - 1].last_offset;
-            let batches = incoming.partition_point(|incoming| incoming.base_offset <= last_offset);
-            let checked =
-                self.producers.check(Origin::Replication, Transaction::default(), &incoming[..batches])?;
-            let Checked::New(update) = checked else {
-                unreachable!("LOG-15: replicated batches are not compared with older ones");
-            };
-            // An epoch that began without records must not hide that these batches continue the previous one.
-            if self.latest_epoch().is_some_and(|latest| latest != first.leader_epoch) {
-                self.epochs.truncate_end(self.end);
-            }
-            self.write(now_ms, &mut [IoSlice::new(&bytes[..len])], now, update)?;
-            (written, bytes, incoming) = (later, &bytes[len..], &incoming[batches..]);
+            let (run, len, batches) = self.write_run(now_ms, bytes, written, incoming).or_else(|error| {
+                self.undo_roll_across_gap(now_ms, previous_base)?;
+                Err(error)
+            })?;
+            (written, bytes, incoming) = (&written[run..], &bytes[len..], &incoming[batches..]);
         }
         Ok(any_rolled)
+    }
+
+    /// Writes the first batch and those after it that fit into the active segment. Returns how much of `written`, `bytes` and
+    /// `incoming` that was.
+    fn write_run(
+        &mut self,
+        now_ms: i64,
+        bytes: &[u8],
+        written: &[BatchSummary],
+        incoming: &[Incoming<'_>],
+    ) -> Result<(usize, usize, usize), AppendError> {
+        let first = &written[0];
+        let (mut run, mut len) = (1, first.size as usize);
+        while let Some(batch) = written.get(run) {
+            let size = len + batch.size as usize;
+            if is_jump(Some(written[run - 1].leader_epoch), batch.leader_epoch)
+                || self.should_roll(now_ms, size, batch.max_timestamp, batch.last_offset)?
+            {
+                break;
+            }
+            (run, len) = (run + 1, size);
+        }
+        let now = &written[..run];
+        let last_offset = now[run - 1].last_offset;
+        let batches = incoming.partition_point(|incoming| incoming.base_offset <= last_offset);
+        let checked =
+            self.producers.check(Origin::Replication, Transaction::default(), &incoming[..batches])?;
+        let Checked::New(update) = checked else {
+            unreachable!("LOG-15: replicated batches are not compared with older ones");
+        };
+        // An epoch that began without records must not hide that these batches continue the previous one.
+        if self.latest_epoch().is_some_and(|latest| latest != first.leader_epoch) {
+            self.epochs.truncate_end(self.end);
+        }
+        self.write(now_ms, &mut [IoSlice::new(&bytes[..len])], now, update)?;
+        Ok((run, len, batches))
     }
 
     /// Writes to the end of the active segment, then updates the indexes, leader epochs and producer state.
@@ -318,11 +336,7 @@ impl Log {
         let file = files.file(FileKind::Log)?;
         if let Err(error) = file.append_at(bytes, active.size.into()) {
             let failed = dir.changed("write", &files.path_of(FileKind::Log), Err::<(), _>(error));
-            // A full disk can leave a partial write. Truncate it to restore the log.
-            if matches!(failed, Err(Error::DiskFull { .. })) {
-                files.truncate(FileKind::Log, active.size.into())?;
-            }
-            return failed;
+            return failed.map_err(|error| files.undo_write(FileKind::Log, active.size.into(), error));
         }
         if self.end == self.recovery_point {
             self.unflushed_since_ms = now_ms;

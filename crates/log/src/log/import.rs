@@ -118,7 +118,11 @@ impl Log {
         }
         // The snapshot would bring them back once the batches before it, which show the jump, are deleted.
         if self.active().base == end {
-            return self.write_durable_snapshot(&LogPrefix::new(end, Vec::new(), self.producers.encode()));
+            match self.write_durable_snapshot(&LogPrefix::new(end, Vec::new(), self.producers.encode())) {
+                // A retry would find nothing to forget. The earlier segments have the state, as after a roll on a full disk.
+                Err(error) if error.is_transient() && self.segments.len() > 1 => {}
+                written => return written,
+            }
         }
         self.remove_snapshots(|offset| offset == end)?;
         self.producers.snapshot_offset = self.snapshots.last().copied().unwrap_or(0);

@@ -38,7 +38,9 @@ impl Log {
         last_offset: Offset,
         base_offset: Offset,
     ) -> Result<bool, Error> {
-        let roll = self.should_roll(now_ms, bytes, max_timestamp, last_offset)?;
+        // Replacing an empty segment removes its producer snapshot, and helps only if the offset is out of its range.
+        let roll = self.should_roll(now_ms, bytes, max_timestamp, last_offset)?
+            && (self.active().size > 0 || !self.active().can_hold(0, last_offset));
         if roll {
             self.roll_at(now_ms, base_offset)?;
         }
@@ -59,8 +61,7 @@ impl Log {
     pub(super) fn roll_at(&mut self, now_ms: i64, offset: Offset) -> Result<(), Error> {
         let base = offset.max(self.end);
         if self.active().size == 0 {
-            // The empty segment's base offset is too low for the next batch, or its indexes cannot hold one
-            // entry.
+            // The empty segment's base offset is too low for the next batch.
             return self.replace_empty_segment(now_ms, base);
         }
         let Log { dir, path, segments, .. } = self;
@@ -69,6 +70,29 @@ impl Log {
         self.update_seals()?;
         self.record_boundary(self.segments.len() - 1, base)?;
         self.begin_segment(base, now_ms)
+    }
+
+    /// Returns to the segment at `previous_base` if the log was rolled beyond its end for a batch that could not be written.
+    /// Another leader may have records in that gap, which the new segment and its producer snapshot would hide.
+    #[cold]
+    pub(super) fn undo_roll_across_gap(&mut self, now_ms: i64, previous_base: Offset) -> Result<(), Error> {
+        if self.active().base <= self.end || self.dir.check().is_err() {
+            return Ok(());
+        }
+        if !matches!(&self.segments[..], [.., previous, _] if previous.base == previous_base) {
+            // That segment was empty, and was replaced because the gap exceeds the range of an index.
+            self.dir.mark_offline(|| {
+                format!("failed to write the first batch after an offset gap in {}", self.path.display())
+            });
+            return Ok(());
+        }
+        let new = self.segments.split_off(self.segments.len() - 1);
+        let removed = self.delete_segments(new, RemovalReason::Empty, now_ms);
+        self.producers.end_offset = self.end;
+        self.producers.snapshot_offset = self.snapshots.last().copied().unwrap_or(0);
+        removed
+            .and_then(|()| self.dir.with_descriptors(|| self.dir.sync_dir(&self.path)))
+            .inspect_err(|error| self.prevent_retry(error))
     }
 
     /// Starts a segment at `base` without completing the previous one.

@@ -41,7 +41,7 @@ impl Log {
     }
 
     /// Takes the directory offline if the caller would go on after this error, with a log that is half truncated.
-    fn prevent_retry(&self, error: &Error) {
+    pub(super) fn prevent_retry(&self, error: &Error) {
         if error.is_transient() {
             self.dir.mark_offline(|| error.to_string());
         }

@@ -116,6 +116,69 @@ fn a_truncation_that_stops_halfway_takes_the_directory_offline() {
     assert!(stopped > 0);
 }
 
+/// Fails a follower's append across a gap at each disk call, and then appends other records in that gap.
+fn fail_append_across_gap(batches: usize, is_rolled: bool) {
+    let (end, mut failed) = (batches as i64 * 5, 0);
+    for step in 0.. {
+        let (bench, mut log) = filled_log(LogConfig { compact: true, ..config() }, batches, 5);
+        if is_rolled {
+            log.roll(NOW).unwrap();
+        }
+        // It is larger than a segment, so even an empty one is due for a roll.
+        let far = build(BatchBuilder::new(end + 2).leader_epoch(log.latest_epoch().unwrap_or(0)), 100, NOW);
+        let failing = bench.disk.calls() + step;
+        bench.disk.fail_at(failing, Fault::Error(std::io::ErrorKind::StorageFull));
+        let _ = log.append_as_follower(NOW, i32::MAX, &far);
+        if bench.disk.calls() <= failing {
+            break;
+        } else if log.log_end() > end || log.dir().offline().is_some() {
+            continue;
+        }
+        failed += 1;
+        let names = bench.names();
+        let is_left =
+            |name: &String| name.starts_with(&format!("{:020}", end + 2)) && !name.ends_with(".deleted");
+        assert!(!names.iter().any(is_left), "step {step}: {names:?}");
+        append(&mut log, &transactional(7, 0, 0, 1)).unwrap();
+        fill(&mut log, 2, 5);
+        // A truncation rebuilds the producer state from the latest snapshot.
+        log.truncate_to(end + 6, NOW).unwrap();
+        assert_eq!(log.producer(7).and_then(|it| it.open_transaction()), Some(end), "step {step}");
+        drop(log);
+        let (log, _) = bench.open(false, 0);
+        assert_eq!(log.producer(7).and_then(|it| it.open_transaction()), Some(end), "step {step}");
+        assert_eq!(records(&log, 0).len(), batches * 5 + 6, "step {step}");
+    }
+    assert!(failed > 0);
+}
+
+#[test]
+fn a_failed_append_across_a_gap_leaves_nothing_beyond_the_log_end() {
+    fail_append_across_gap(4, false);
+    fail_append_across_gap(4, true);
+    fail_append_across_gap(0, false);
+}
+
+#[test]
+fn a_partial_batch_that_cannot_be_removed_takes_the_directory_offline() {
+    let full = std::io::ErrorKind::StorageFull;
+    for (write, is_offline) in [(Fault::HalfDone(full), true), (Fault::Error(full), false)] {
+        let (bench, mut log) = filled_log(config(), 1, 5);
+        bench.disk.fail_at(bench.disk.calls(), write);
+        bench.disk.fail_at(bench.disk.calls() + 1, Fault::Error(full));
+        assert!(is_full(append(&mut log, &batch(5, NOW))));
+        assert_eq!(log.dir().offline().is_some(), is_offline);
+    }
+}
+
+#[test]
+fn a_partial_index_write_is_removed() {
+    let (bench, mut log) = filled_log(config(), 3, 5);
+    bench.disk.fail_at(bench.disk.calls(), Fault::HalfDone(std::io::ErrorKind::StorageFull));
+    assert!(matches!(log.roll(NOW), Err(Error::DiskFull { .. })));
+    assert_eq!(bench.file("00000000000000000000.index").len(), 0);
+}
+
 #[test]
 fn full_truncation_works_on_a_full_disk() {
     let (bench, mut log) = filled_log(config(), 3, 5);

@@ -158,6 +158,21 @@ fn a_snapshot_does_not_bring_them_back_once_their_batches_are_deleted() {
 }
 
 #[test]
+fn a_snapshot_that_a_full_disk_kept_does_not_bring_them_back() {
+    let (bench, mut log) = with_copied_producers();
+    log.roll(NOW).unwrap();
+    bench.disk.set_free_space(Some(0));
+    let _ = log.forget_copied_producers(4 + EPOCH_JUMP);
+    bench.disk.set_free_space(None);
+    copy(&mut log, 7, 4 + EPOCH_JUMP, batch(1, NOW));
+    log.delete_records_before(7).unwrap();
+    log.apply_retention(NOW).unwrap();
+    log.flush(NOW).unwrap();
+    drop(log);
+    assert!(bench.open(false, 8).0.producer(1).is_none());
+}
+
+#[test]
 fn a_hold_stops_retention() {
     let (_bench, mut log) = filled_log(LogConfig { retention_ms: 1, ..four_batch_segments() }, 9, 5);
     log.set_hold(Some(45));
