@@ -347,3 +347,21 @@ fn a_compacted_metadata_partition_gives_old_and_new_readers_the_same_state() {
         }
     }
 }
+
+#[test]
+fn a_follower_skips_no_record_that_only_the_leader_has() {
+    // The leader's local log starts at 10. Its epoch 0 ends at 15, where epoch 2 begins.
+    let safe_ends = |middle: &[RemoteSegment]| {
+        let all = [&[segment(0..10, &[(0, 0)])], middle, &[segment(20..30, &[(2, 20)])]].concat();
+        let mut points: Vec<_> = all.into_iter().map(Arc::new).collect();
+        RemoteLog::retain_safe_starting_points(&mut points, 10, |epoch| {
+            Some(if epoch < 2 { (0, 15) } else { (2, 40) })
+        });
+        points.iter().map(|it| it.next_offset()).collect::<Vec<_>>()
+    };
+    let discarded = || segment(10..22, &[(0, 10), (1, 17)]);
+    assert_eq!(safe_ends(&[segment(10..20, &[(0, 10), (2, 15)])]), [10, 20, 30]);
+    assert_eq!(safe_ends(&[]), [10]);
+    assert_eq!(safe_ends(&[discarded()]), [10]);
+    assert_eq!(safe_ends(&[discarded(), segment(15..20, &[(2, 15)])]), [10, 20, 30]);
+}

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_log::LogPrefix;
 use ottla_remote_storage::IndexKind;
 use ottla_replication::follower::Fetch;
-use ottla_tiering::RemoteSegment;
+use ottla_tiering::{RemoteLog, RemoteSegment};
 use tracing::info;
 
 use super::manager::{RemoteLogManager, key};
@@ -53,21 +53,22 @@ impl RemoteLogManager {
             return Ok(());
         }
         let newest_first = self.config.load().fetch_last_tiered_offset && request.offset == request.log_start;
-        let candidates = self.metadata.loaded(&name).await?.starting_points(local_start, newest_first);
+        let mut candidates = self.metadata.loaded(&name).await?.starting_points(local_start, newest_first);
         let mut failure = format!(
             "no remote segment is known that reaches the leader's local log start offset {local_start}"
         );
         let mut epoch_ends = HashMap::new();
-        for segment in candidates {
-            let epoch_end = match epoch_ends.entry(segment.last_epoch()) {
-                Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(new) => {
-                    *new.insert(self.brokers.epoch_end(&name.topic, to, segment.last_epoch()).await?)
+        for segment in &candidates {
+            for (epoch, _) in segment.leader_epochs.iter() {
+                if let Entry::Vacant(new) = epoch_ends.entry(*epoch) {
+                    new.insert(self.brokers.epoch_end(&name.topic, to, *epoch).await?);
                 }
-            };
-            if !segment.is_in_log_of_leader(epoch_end) {
-                continue;
             }
+        }
+        RemoteLog::retain_safe_starting_points(&mut candidates, local_start, |epoch| {
+            epoch_ends.get(&epoch).copied()
+        });
+        for segment in candidates {
             // One damaged object must not keep the replica out of the ISR.
             match self.start_after(partition, request, &segment, log_start).await {
                 Err(why) if self.is_store_readable() => failure = why,

@@ -3,6 +3,7 @@
 use ottla_log::LogPrefix;
 use ottla_replica::Replica;
 use ottla_replication::follower::Fetch;
+use ottla_tiering::RemoteLog;
 
 use crate::cluster::rpc::Key;
 use crate::cluster::world::World;
@@ -56,8 +57,8 @@ impl World {
                 let newest_first = fetch_last_tiered_offset && request.offset == request.log_start;
                 let mut candidates = remote.starting_points(local_start, newest_first);
                 let leader = self.reach_leader(node, key, epoch)?;
-                candidates.retain(|it| {
-                    leader.epoch_end(it.last_epoch(), epoch).is_ok_and(|end| it.is_in_log_of_leader(end))
+                RemoteLog::retain_safe_starting_points(&mut candidates, local_start, |of| {
+                    leader.epoch_end(of, epoch).ok()
                 });
                 let prefix = candidates.iter().find_map(|segment| self.remote.get(segment).ok())?.1.clone();
                 let response = self.request_remote(self.nodes[node].tier.store, None);
