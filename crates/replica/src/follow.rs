@@ -100,6 +100,17 @@ impl Replica {
                         None => return wait,
                     }
                 }
+                // Such a fetch matches any log, but the producer state may be from records that an unclean election discarded.
+                Next::Fetch(fetch @ Fetch { last_epoch: None, .. })
+                    if !follower.is_start_accepted()
+                        && let Some(start) = self.log.as_ref().and_then(start_if_all_remote) =>
+                {
+                    match host.is_electable(fetch.leader_epoch) {
+                        Some(true) => follower.accept_start(),
+                        Some(false) => self.truncate(start, host),
+                        None => return wait,
+                    }
+                }
                 Next::Fetch(fetch) if !matches!(self.copied_tail, CopiedTail::None) => {
                     match self.verify_copied_tail(fetch, host) {
                         TailStep::Continue => {}
@@ -362,6 +373,11 @@ pub(crate) fn prepare_truncation(
     }
     let kept = log.segments().map(|(base, _)| base).take_while(|base| *base <= offset).last();
     host.lower_checkpoints(kept.unwrap_or(0), i64::MAX)
+}
+
+/// Returns the log start offset of a log that has remote records and no local ones.
+fn start_if_all_remote(log: &Log) -> Option<i64> {
+    (log.local_log_start() == log.log_end() && log.is_remote(log.log_start())).then(|| log.log_start())
 }
 
 /// Rounds `offset` down to the start of its batch, but not below the log start offset. Returns `None` if no local

@@ -38,6 +38,11 @@ impl Follower {
         self.verified_start = Offset::MAX;
     }
 
+    /// Returns whether [`Follower::accept_start`] was called. That is final: the leader may have counted a fetch since.
+    pub fn is_start_accepted(&self) -> bool {
+        self.verified_start == Offset::MAX
+    }
+
     /// Handles the response to the ListOffsets request `request`.
     ///
     /// * If the leader's log ends before the local one, the election was unclean: truncate to the leader's
