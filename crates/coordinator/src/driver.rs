@@ -139,8 +139,8 @@ impl<S: CoordinatorShard> ShardDriver<S> {
                 }
             })?;
             // Transaction markers count too: offsets that a marker commits must stay hidden until the marker
-            // itself is below the high watermark.
-            if !(header.is_control() && mutant::is("marker-counts-at-once")) {
+            // itself is below the high watermark. A batch without records, which a new leader may append, changes nothing.
+            if header.count > 0 && !(header.is_control() && mutant::is("marker-counts-at-once")) {
                 *read_to = header.next_offset();
             }
             Ok(())

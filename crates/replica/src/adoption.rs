@@ -110,6 +110,7 @@ impl Replica {
                 "aborted {} transactions of {self:?}, which ended in records that were not uploaded",
                 lost.len()
             );
+            self.flush_own_appends(host);
         }
         // Only now, because a producer with an open transaction stays.
         self.forget_copied_producers();

@@ -38,21 +38,32 @@ impl Replica {
     pub fn flushed(&mut self, flushed: &Flushed, host: &impl Host) {
         let Some(log) = &mut self.log else { return };
         log.flushed(flushed, host.wall_ms());
-        if let Role::Leads(leader) = &mut self.role {
+        self.commit_flushed(host);
+    }
+
+    fn commit_flushed(&mut self, host: &impl Host) {
+        if let (Some(log), Role::Leads(leader)) = (&self.log, &mut self.role) {
             let progress = leader.raise_watermark_limit(watermark_limit(log), host, host.now_ms());
             self.advance(progress);
         }
     }
 
-    /// Runs a flush that `flush.messages` still owes, before a new role treats the whole log as durable. A kill or a change of
-    /// leader can come between an append and its flush.
-    pub(crate) fn flush_before_new_role(&mut self, host: &impl Host) {
+    /// Runs a flush that `flush.messages` still owes. Call it before a new role treats the whole log as durable: a kill or a
+    /// change of leader can come between an append and its flush.
+    pub(crate) fn flush_if_due(&mut self, host: &impl Host) {
         let Some(log) = self.log.as_mut().filter(|log| log.unflushed() >= log.config().flush_messages) else {
             return;
         };
         if let Err(error) = log.flush(host.wall_ms()) {
             error!("failed to flush {self:?}: {error}");
         }
+    }
+
+    /// Lets a leader commit the batches that it appended without a request, which would have scheduled their flush.
+    pub(crate) fn flush_own_appends(&mut self, host: &impl Host) {
+        self.flush_if_due(host);
+        self.is_own_flush_due = self.log.as_ref().is_some_and(|log| watermark_limit(log) < log.log_end());
+        self.commit_flushed(host);
     }
 
     /// Returns the work that makes the rolled segments durable and moves the recovery point past them, if any is due.

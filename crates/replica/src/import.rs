@@ -5,7 +5,6 @@ use ottla_import::command::{Command, Report, Request, Verdict, gapless_end};
 use ottla_import::{EPOCH_JUMP, PartitionPoint, Phase};
 use ottla_log::{AppendError, Error, Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
-use ottla_records::builder::{BatchBuilder, NewRecord, empty_batch};
 use ottla_records::control::end_transaction_batch;
 use ottla_records::{Batch, Entry, mutant};
 use ottla_replication::leader::LogEnds;
@@ -45,7 +44,7 @@ pub struct Imported {
 /// Why a command has failed. [`AppendRejection::Sequence`] has the errors with a message.
 type Outcome<T> = Result<T, AppendRejection>;
 
-fn storage(error: Error) -> AppendRejection {
+pub(crate) fn storage(error: Error) -> AppendRejection {
     match error.is_transient() {
         true => AppendRejection::Full(error.to_string()),
         false => AppendRejection::Storage(error.to_string()),
@@ -320,15 +319,8 @@ impl Replica {
             self.write_own(&marker, host)?;
         }
         self.raise_log_start(point.log_start, host)?;
-        let log = self.open_log()?;
-        let end = log.log_end();
-        if end == point.end_offset
-            && log.local_log_start() < end
-            && log.batch_end_before(end).map_err(storage)? != Some(end)
-        {
-            // The point is in a gap. Without a batch after it, no follower, consumer or restart would reach that offset.
-            self.import.is_changed = true;
-            self.write_own(&batch_without_records(host.wall_ms()), host)?;
+        if self.open_log()?.log_end() == point.end_offset {
+            self.import.is_changed |= self.close_end_gap(host)?;
         }
         let is_settled = self
             .leader()
@@ -538,13 +530,4 @@ impl Replica {
             Err(_) => Some(Err(ErrorCode::NotEnoughReplicas)),
         }
     }
-}
-
-/// Builds a batch that takes one offset, like those that compaction leaves.
-fn batch_without_records(now_ms: i64) -> Vec<u8> {
-    let mut builder = BatchBuilder::new(0);
-    builder.append(&NewRecord::new(now_ms, None, None));
-    empty_batch(
-        Batch::parse(&builder.build()).expect("REPLICA-2 a batch that was built can be parsed").header(),
-    )
 }

@@ -8,6 +8,7 @@ mod compact;
 mod copied_tail;
 mod deprecated;
 mod effects;
+mod end_gap;
 mod fetch;
 mod flush;
 mod follow;

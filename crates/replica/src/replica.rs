@@ -37,6 +37,10 @@ pub struct Replica {
     pub(crate) import: ImportProgress,
     pub(crate) copied_tail: CopiedTail,
     pub(crate) truncation: Truncation,
+    /// Whether this leader has yet to check that its log ends with a batch.
+    pub(crate) is_end_unchecked: bool,
+    /// Whether [`Replica::flush_own_appends`] has failed.
+    pub(crate) is_own_flush_due: bool,
 }
 
 impl Replica {
@@ -60,6 +64,8 @@ impl Replica {
             import: ImportProgress::default(),
             copied_tail: CopiedTail::None,
             truncation: Truncation::default(),
+            is_end_unchecked: false,
+            is_own_flush_due: false,
         }
     }
 

@@ -38,7 +38,8 @@ impl Replica {
     pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicRules>, host: &impl Host) {
         self.apply_config(config, host);
         if self.leader().is_none() {
-            self.flush_before_new_role(host);
+            self.is_end_unchecked = true;
+            self.flush_if_due(host);
         }
         self.finish_truncation(host);
         if self.import_phase() != Some(Phase::Releasing) {
@@ -77,6 +78,10 @@ impl Replica {
         self.effects.wakes = true;
         self.advance(progress);
         self.apply_tiering(host);
+        // Tiered storage may have the next offset, so a tiered log waits for the retention check after its hold.
+        if !self.config.remote.enabled {
+            self.repair_log_end(host);
+        }
     }
 
     /// Makes this replica a follower of `leader` (Kafka's `Partition.makeFollower`). Ignores an older leader
@@ -86,7 +91,7 @@ impl Replica {
             return;
         }
         self.apply_config(config, host);
-        self.flush_before_new_role(host);
+        self.flush_if_due(host);
         let Some(log) = &self.log else { return };
         let is_unchanged = matches!(&self.role, Role::Follows(follower)
             if follower.leader() == leader && follower.leader_epoch() == leader_epoch);

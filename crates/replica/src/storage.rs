@@ -35,6 +35,10 @@ impl Replica {
         self.log_start_moved(host);
         if self.leader().is_some() {
             self.finish_truncation(host);
+            self.repair_log_end(host);
+            if self.is_own_flush_due {
+                self.flush_own_appends(host);
+            }
         }
         Some(done)
     }

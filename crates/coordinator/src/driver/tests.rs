@@ -216,6 +216,18 @@ fn shard_activates_once_loaded_records_and_markers_are_committed() {
 }
 
 #[test]
+fn shard_does_not_wait_for_a_batch_without_records() {
+    let mut last = BatchBuilder::new(5);
+    last.append(&NewRecord::new(1, None, None));
+    let last = ottla_records::builder::empty_batch(Batch::parse(&last.build()).unwrap().header());
+    let mut driver = ShardDriver::<Words>::new((), 3);
+    assert_eq!(driver.read(&mut Decompressor::new(), &[transaction(), last].concat(), 0).unwrap(), (1, 6));
+    driver.loaded();
+    process_effects(&mut driver, Some(&mut Memory { epoch: 3, high_watermark: 2, ..Memory::default() }));
+    assert!(!driver.awaits_tail());
+}
+
+#[test]
 fn unloaded_shard_gets_no_outcomes_of_in_flight_appends() {
     let mut log = Memory::default();
     let mut driver = served(&mut log);

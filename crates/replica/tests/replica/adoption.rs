@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_import::EPOCH_JUMP;
+use ottla_log::LogConfig;
 use ottla_records::builder::{BatchBuilder, NewRecord};
-use ottla_replica::TierHold;
+use ottla_replica::{FollowerRequest, TierHold};
 use ottla_tiering::RemoteLog;
 
 use crate::support::{Member, three};
@@ -50,4 +52,44 @@ fn a_transaction_with_local_records_may_be_ongoing_and_stays_open() {
     replicate(&mut one, 8, 1);
     replicate(&mut one, 9, 0);
     assert_eq!(aborted_at_election(&mut one), [7]);
+}
+
+#[test]
+fn with_flush_messages_the_markers_are_committed_without_another_append() {
+    let mut one = restarted();
+    one.follow(2, 2);
+    let log = one.replica.log_mut().unwrap();
+    log.set_config(LogConfig { flush_messages: 1, ..log.config().clone() }.into());
+    aborted_at_election(&mut one);
+    assert_eq!(one.replica.log().unwrap().last_stable_offset(), 4);
+}
+
+#[test]
+fn an_interrupted_adoption_of_copied_segments_forgets_their_producers() {
+    let (mut one, epoch) = (restarted(), EPOCH_JUMP + 3);
+    one.lead(epoch, &[1]);
+    one.replica.begin_tier_hold(Some(&RemoteLog::default()), &one.node);
+    one.replica.end_tier_hold(epoch, &one.node);
+    assert_eq!((one.end(), one.replica.log().unwrap().producers().count()), (4, 0));
+}
+
+#[test]
+fn a_follower_without_leader_epochs_or_local_records_starts_over_unless_it_is_electable() {
+    for (is_electable, offset, producers) in
+        [(None, None, 2), (Some(true), Some(2), 2), (Some(false), Some(0), 0)]
+    {
+        let mut one = restarted();
+        one.replica.log_mut().unwrap().set_remote_epochs(&[]);
+        one.node.is_electable.set(is_electable);
+        one.follow(2, 3);
+        let fetched = match one.replica.next_request(&one.node) {
+            FollowerRequest::Fetch(fetch) => Some(fetch.offset),
+            _ => None,
+        };
+        assert_eq!((fetched, one.replica.log().unwrap().producers().count()), (offset, producers));
+        // The leader may add it to the ISR again because of that fetch.
+        one.node.is_electable.set(Some(false));
+        one.replica.next_request(&one.node);
+        assert_eq!(one.end(), offset.unwrap_or(0));
+    }
 }

@@ -3,6 +3,7 @@
 mod adoption;
 mod durability;
 mod effects;
+mod end_gap;
 mod import;
 mod in_sync;
 mod log_start;

@@ -195,9 +195,12 @@ impl PartitionHistory {
 
     /// Replaces the history with the log of an uncleanly elected leader. Every later member of the ISR has all of that log.
     fn settle_anew(&mut self, log: &Log) {
-        (self.open, self.inherited_end) = (None, log.log_end());
+        // The markers of an adoption and the batch after a gap are appended at once, but are committed like other records.
+        let own = log.epochs().iter().find(|it| it.epoch >= self.newest);
+        let inherited = own.map_or(log.log_end(), |it| it.start_offset.max(log.high_watermark()));
+        (self.open, self.inherited_end) = (None, inherited);
         self.deletions.unclean_leader(log);
-        let local = read(log, 0, log.log_end());
+        let local = read(log, 0, inherited);
         // An offset and a leader epoch identify a batch and all batches before it.
         let is_known =
             |it: &&Record| self.records.get(&it.base).is_some_and(|known| known.place() == it.place());
@@ -209,11 +212,11 @@ impl PartitionHistory {
         if self.has_lost_records {
             match shared_end {
                 // Compaction may have removed some of the unknown records, so the history restarts after them.
-                _ if self.is_compacted => self.restart_at(log.log_end()),
+                _ if self.is_compacted => self.restart_at(inherited),
                 Some(end) => self.truncate(end),
-                None => self.restart_at(local.first().map_or(log.log_end(), |it| it.base)),
+                None => self.restart_at(local.first().map_or(inherited, |it| it.base)),
             }
-            each(log, self.end, log.log_end(), |record, bytes| self.push(record, bytes));
+            each(log, self.end, inherited, |record, bytes| self.push(record, bytes));
         }
         self.sequences.restart(self.records.values());
     }
