@@ -32,6 +32,8 @@ pub(crate) struct Epochs {
     /// Whether the epochs of the first records are unknown. The file is then kept empty, like a lost one, because its first
     /// entry would be taken for the log start offset.
     is_partial: bool,
+    /// The file's entry while there is no other: it records the start offset of a log whose records are all deleted.
+    deleted_end: Option<EpochEntry>,
     /// Counts changes.
     version: u32,
     /// The version that is in the file.
@@ -69,6 +71,7 @@ impl Default for Epochs {
         Epochs {
             entries: Vec::new(),
             is_partial: false,
+            deleted_end: None,
             version: 0,
             written: 0,
             changed_from: Offset::MAX,
@@ -107,7 +110,12 @@ impl Epochs {
         if self.is_partial {
             return Vec::new();
         }
-        encode_pairs(self.entries.iter().map(|entry| (entry.epoch, entry.start_offset)))
+        encode_pairs(self.saved().iter().map(|entry| (entry.epoch, entry.start_offset)))
+    }
+
+    /// The entries that belong in the file.
+    pub(crate) fn saved(&self) -> &[EpochEntry] {
+        if self.entries.is_empty() { self.deleted_end.as_slice() } else { &self.entries }
     }
 
     #[inline]
@@ -218,8 +226,18 @@ impl Epochs {
         self.changed(dropped.min(offset));
     }
 
-    /// Drops epochs that begin at `end_offset` or later.
-    pub(crate) fn truncate_end(&mut self, end_offset: Offset) {
+    /// Drops epochs that begin at `end_offset` or later. `first_base` is the base offset of the log's first segment.
+    ///
+    /// If no epoch remains but the segments still have deleted batches, the file keeps one entry at `end_offset`. Without
+    /// it, the loss of the log start offset checkpoint would bring them back.
+    pub(crate) fn truncate_end(&mut self, end_offset: Offset, first_base: Offset) {
+        let first =
+            self.saved().first().copied().filter(|it| it.start_offset >= end_offset && !self.is_partial);
+        self.deleted_end =
+            first.filter(|_| first_base < end_offset).map(|it| EpochEntry { start_offset: end_offset, ..it });
+        if first.is_some_and(|it| it.start_offset > end_offset) {
+            self.changed(Offset::MIN);
+        }
         let keep = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         if keep < self.entries.len() {
             self.changed(self.entries[keep].start_offset);
@@ -242,14 +260,14 @@ impl Epochs {
     /// Drops all entries, and has the file written again even if none is added.
     pub(crate) fn forget_file(&mut self) {
         self.entries.clear();
+        self.deleted_end = None;
         self.changed(Offset::MIN);
     }
 
     pub(crate) fn clear(&mut self) {
-        if !self.entries.is_empty() {
-            self.changed(Offset::MIN);
+        if !self.saved().is_empty() {
+            self.forget_file();
         }
-        self.entries.clear();
     }
 
     /// Returns the largest epoch not above `epoch`, and its end offset. For an epoch older than all entries,
@@ -333,9 +351,9 @@ mod tests {
         assert_eq!(pairs(&e), [(4, 20), (7, 35)]);
         e.truncate_start(25);
         assert_eq!(pairs(&e), [(4, 25), (7, 35)]);
-        e.truncate_end(36);
+        e.truncate_end(36, 0);
         assert_eq!(pairs(&e), [(4, 25), (7, 35)]);
-        e.truncate_end(35);
+        e.truncate_end(35, 0);
         assert_eq!(pairs(&e), [(4, 25)]);
     }
 

@@ -272,6 +272,11 @@ impl Segment {
         self.write_indexes(files)
     }
 
+    /// Whether some index entries are only in memory.
+    pub(crate) fn has_unwritten_entries(&self) -> bool {
+        self.offsets.has_pending() || self.times.has_pending() || self.aborted.has_pending()
+    }
+
     pub(crate) fn write_indexes(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         self.offsets.write(files)?;
         self.times.write(files)?;

@@ -98,6 +98,10 @@ impl AbortedIndex {
         self.checksum
     }
 
+    pub(crate) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     pub(crate) fn push(&mut self, files: SegmentFiles<'_>, txn: &AbortedTxn) -> Result<(), Error> {
         self.checksum = txn.add_to(self.checksum);
         self.pending.push(*txn);

@@ -214,6 +214,10 @@ impl<E: Entry> Index<E> {
         self.written + self.pending.len() as u32
     }
 
+    pub(crate) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     pub(crate) fn push(&mut self, files: SegmentFiles<'_>, entry: E) -> Result<(), Error> {
         self.pending.push(entry);
         if self.pending.len() < BUFFERED {

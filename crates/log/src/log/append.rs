@@ -315,7 +315,7 @@ impl Log {
         };
         // An epoch that began without records must not hide that these batches continue the previous one.
         if self.latest_epoch().is_some_and(|latest| latest != first.leader_epoch) {
-            self.epochs.truncate_end(self.end);
+            self.epochs.truncate_end(self.end, self.segments[0].base);
         }
         self.write(now_ms, &mut [IoSlice::new(&bytes[..len])], now, update)?;
         Ok((run, len, batches))

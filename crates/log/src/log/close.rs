@@ -191,7 +191,7 @@ impl Log {
         self.prune_boundaries(self.recovery_point)?;
         // Drop epochs without records. Saving them would write thousands of small files with entries that
         // loading discards.
-        self.epochs.truncate_end(self.end);
+        self.epochs.truncate_end(self.end, self.segments[0].base);
         if self.epochs.is_unwritten_before(self.end) {
             self.epochs.cancel_replacements();
             self.dir.replace_at_shutdown(self.path.join(crate::epochs::FILE), &self.epochs.encode())?;
@@ -217,7 +217,7 @@ impl Log {
             end: self.end,
             segments: self.segments.iter().map(segment).collect(),
             snapshots: self.snapshots.clone(),
-            epochs: self.epochs.entries().to_vec(),
+            epochs: self.epochs.saved().to_vec(),
         }))
     }
 

@@ -1,6 +1,6 @@
 //! Rebuilds a lost or damaged `leader-epoch-checkpoint` from the batch headers.
 
-use ottla_records::ids::LeaderEpoch;
+use ottla_records::ids::{LeaderEpoch, Offset};
 
 use super::Log;
 use crate::error::Error;
@@ -28,8 +28,23 @@ impl Log {
         Ok(())
     }
 
+    /// Whether the first batch, or the one before `offset`, has no leader epoch. An epoch that begins at `offset` may then be
+    /// the first one although no record was deleted.
+    pub(super) fn has_old_format_before(&self, offset: Offset) -> Result<bool, Error> {
+        let is_old = |epoch: LeaderEpoch| epoch < 0;
+        if self.first_epoch(0)?.is_some_and(is_old) {
+            return Ok(true);
+        }
+        let Some(segment) = self.segments.iter().rfind(|it| it.base < offset) else { return Ok(false) };
+        let files = segment.files(&self.dir, &self.path);
+        let Some(located) = segment.locate(files, offset - 1)? else { return Ok(false) };
+        let file = files.file(FileKind::Log)?;
+        let head = Heads::new(files, &*file, located.position, segment.size).next()?;
+        Ok(head.is_some_and(|head| is_old(head.leader_epoch)))
+    }
+
     /// Returns the epoch of the first batch in the segment at index `at`, which is -1 in the old message formats.
-    pub(super) fn first_epoch(&self, at: usize) -> Result<Option<LeaderEpoch>, Error> {
+    fn first_epoch(&self, at: usize) -> Result<Option<LeaderEpoch>, Error> {
         let Some(segment) = self.segments.get(at).filter(|segment| segment.size > 0) else { return Ok(None) };
         let files = segment.files(&self.dir, &self.path);
         let file = files.file(FileKind::Log)?;

@@ -328,8 +328,7 @@ impl Log {
         let has_lost_epochs = is_damaged || (log.epochs().is_empty() && has_durable_records);
         let was_compacting =
             report.repairs.iter().any(|repair| matches!(repair, Repair::FinishedSwap { .. }));
-        let saved_start =
-            log.epochs().first().map(|first| first.start_offset).filter(|_| options.log_start < 0);
+        let saved_start = log.epochs().first().map(|first| first.start_offset);
         let recovered = log.check_segments(&names.transaction_indexes, options, &mut report)?;
         let known_end = match &recovered {
             Some(producers) => Some(producers.end_offset),
@@ -355,11 +354,15 @@ impl Log {
         if has_lost_epochs {
             report.repairs.push(Repair::RebuiltEpochs { file: log.path.join(crate::epochs::FILE) });
         }
-        if let Some(start) = saved_start {
+        if let Some(start) = saved_start.filter(|_| options.log_start < 0) {
             // Recovery has also found the epochs of deleted batches.
             log.epochs.truncate_start(start);
         }
         log.init_state(known_end, recovered, has_lost_epochs, options, &mut report)?;
+        if saved_start > Some(log.end) {
+            // As the fallback for the log start offset, it would hide the next records.
+            log.save_log_start()?;
+        }
         log.load_boundaries()?;
         if options.clean {
             log.prune_boundaries(log.recovery_point)?;
@@ -504,7 +507,7 @@ impl Log {
         if options.log_start < 0
             && !self.epochs.is_partial()
             && let Some(first) = self.epochs().first().map(|first| first.start_offset)
-            && self.first_epoch(0)?.is_none_or(|epoch| epoch >= 0)
+            && !self.has_old_format_before(first.min(self.end))?
         {
             self.start = first.min(self.end);
         }
@@ -516,7 +519,7 @@ impl Log {
             None => local_start,
         };
         self.is_tiered = self.start < local_start;
-        self.epochs.truncate_end(self.end);
+        self.epochs.truncate_end(self.end, self.segments[0].base);
         self.epochs.truncate_start(self.start);
         self.check_remote_epochs();
         self.recovery_point = match options.clean {
@@ -557,7 +560,7 @@ impl Log {
                 let file = last.files(&self.dir, &self.path).path_of(FileKind::Log);
                 let reason = "the offset index does not lead to the end of the log file";
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
-                let producers = self.recover_segment(at, None, options, report)?;
+                let producers = self.rebuild_indexes(at, options, report)?;
                 Ok(Some(producers.end_offset))
             }
             end => end.map(Some),

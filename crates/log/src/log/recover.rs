@@ -37,17 +37,10 @@ impl Log {
             let files = segment.files(&self.dir, &self.path);
             let transactions = transaction_indexes.contains(&segment.base);
             let invalid = segment.load_indexes(files, transactions, !options.clean || at + 1 < trusted)?;
-            let broken =
-                || self.has_broken_seal(at).then_some("the transaction index is missing or has changed");
-            if let Some(reason) = invalid.or_else(broken) {
+            if let Some(reason) = invalid.or_else(|| self.broken_seal(at)) {
                 let file = files.path_of(FileKind::Log);
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
-                if at + 1 < self.segments.len() {
-                    self.verify_segment(at)?;
-                }
-                let recovered = self.recover_segment(at, None, options, report)?;
-                // The segment is below the recovery point, so no flush would sync its new indexes.
-                self.sync_indexes(at)?;
+                let recovered = self.rebuild_indexes(at, options, report)?;
                 if at + 1 == self.segments.len() {
                     producers = Some(recovered);
                 } else if !options.clean {
@@ -93,6 +86,23 @@ impl Log {
             }
         }
         Ok(producers)
+    }
+
+    /// Rebuilds the indexes of a segment below the recovery point, and returns the producer state at its end.
+    pub(super) fn rebuild_indexes(
+        &mut self,
+        at: usize,
+        options: &OpenOptions,
+        report: &mut LoadReport,
+    ) -> Result<Producers, Error> {
+        if at + 1 < self.segments.len() {
+            self.verify_segment(at)?;
+        }
+        self.begin_rebuild(at)?;
+        let recovered = self.recover_segment(at, None, options, report)?;
+        // No flush would sync them.
+        self.sync_indexes(at)?;
+        self.end_rebuild(at).map(|()| recovered)
     }
 
     fn sync_indexes(&self, at: usize) -> Result<(), Error> {
@@ -188,7 +198,7 @@ impl Log {
     /// the producer state at its start, if known. Returns the producer state at its end.
     ///
     /// An invalid batch that is not a [torn tail](Log::is_torn_tail) is [`Error::Corrupt`].
-    pub(super) fn recover_segment(
+    fn recover_segment(
         &mut self,
         at: usize,
         before: Option<Producers>,

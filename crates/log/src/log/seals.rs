@@ -4,6 +4,9 @@
 //! index would show aborted records to `read_committed` consumers. An index that does not match its seal,
 //! `BASE.aborted-CHECKSUM.deleted`, is rebuilt when the log is opened. An outdated seal costs only that rebuild.
 //!
+//! Recovery trusts the indexes below the recovery point, and an incomplete one looks valid. So while they are rebuilt, their
+//! segment has a seal that nothing matches, `BASE.rebuilding.deleted`.
+//!
 //! As with [boundary files](super::boundaries), the suffix makes other programs delete a seal when they load the log.
 
 use ottla_records::ids::Offset;
@@ -13,44 +16,88 @@ use crate::error::Error;
 use crate::fs::OpenMode;
 
 const PREFIX: &str = "aborted-";
+const REBUILDING: &str = "rebuilding.deleted";
 const SUFFIX: &str = ".deleted";
 
 /// One seal file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Seal {
     base: Offset,
-    checksum: u32,
+    /// `None` if the index files may be incomplete.
+    checksum: Option<u32>,
 }
 
 impl Seal {
     /// Parses a file name that was split into its offset and the text after the first dot.
     pub(super) fn parse(base: Offset, rest: &str) -> Option<Seal> {
-        let checksum = rest.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()?;
+        let checksum = match rest {
+            REBUILDING => None,
+            _ => Some(rest.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()?),
+        };
         Some(Seal { base, checksum })
     }
 
     /// Whether it belongs to the segment at `base`, whose transaction index has another checksum.
     pub(super) fn is_broken(self, base: Offset, checksum: u32) -> bool {
-        self.base == base && self.checksum != checksum
+        self.base == base && self.checksum != Some(checksum)
     }
 
     fn file_name(self) -> String {
-        format!("{:020}.{PREFIX}{}{SUFFIX}", self.base, self.checksum)
+        match self.checksum {
+            Some(checksum) => format!("{:020}.{PREFIX}{checksum}{SUFFIX}", self.base),
+            None => format!("{:020}.{REBUILDING}", self.base),
+        }
     }
 }
 
 impl Log {
-    /// Whether the transaction index of the segment at index `at` differs from its seal.
-    pub(super) fn has_broken_seal(&self, at: usize) -> bool {
+    /// Returns why the indexes of the segment at index `at` do not match its seal, if they do not.
+    pub(super) fn broken_seal(&self, at: usize) -> Option<&'static str> {
         let segment = &self.segments[at];
-        self.seals.iter().any(|seal| seal.is_broken(segment.base, segment.aborted.checksum()))
+        let seal = self.seals.iter().find(|seal| seal.is_broken(segment.base, segment.aborted.checksum()))?;
+        Some(match seal.checksum {
+            Some(_) => "the transaction index is missing or has changed",
+            None => "an earlier rebuild did not finish",
+        })
+    }
+
+    /// Durably records that the indexes of the segment at index `at` are incomplete.
+    pub(super) fn begin_rebuild(&mut self, at: usize) -> Result<(), Error> {
+        let seal = Seal { base: self.segments[at].base, checksum: None };
+        if !self.seals.contains(&seal) {
+            match self.dir.open_file(&self.path.join(seal.file_name()), OpenMode::Replace) {
+                // A log that does not open cannot free space.
+                Err(Error::DiskFull { .. }) => return Ok(()),
+                created => drop(created?),
+            }
+            self.seals.push(seal);
+        }
+        self.dir.sync_dir(&self.path)
+    }
+
+    /// Removes that record once the indexes are synced. If a full disk has left entries in memory, the next start rebuilds them.
+    pub(super) fn end_rebuild(&mut self, at: usize) -> Result<(), Error> {
+        let segment = &self.segments[at];
+        let seal = Seal { base: segment.base, checksum: None };
+        if self.seals.contains(&seal) && !segment.has_unwritten_entries() {
+            match self.dir.remove_file(&self.path.join(seal.file_name())) {
+                Err(error) if error.is_transient() => return Ok(()),
+                removed => removed?,
+            }
+            self.dir_changes += 1;
+            self.seals.retain(|it| *it != seal);
+        }
+        Ok(())
     }
 
     /// Makes the seals match the transaction indexes, as far as disk space and file descriptors allow.
     pub(super) fn update_seals(&mut self) -> Result<(), Error> {
         let sealed = self.segments.iter().filter(|segment| !segment.aborted.is_empty());
-        let due: Vec<Seal> =
-            sealed.map(|it| Seal { base: it.base, checksum: it.aborted.checksum() }).collect();
+        let mut due: Vec<Seal> =
+            sealed.map(|it| Seal { base: it.base, checksum: Some(it.aborted.checksum()) }).collect();
+        let has_segment = |seal: &Seal| self.segments.binary_search_by_key(&seal.base, |it| it.base).is_ok();
+        due.extend(self.seals.iter().filter(|seal| seal.checksum.is_none() && has_segment(seal)));
+        due.sort_unstable();
         self.seals.sort_unstable();
         let missing: Vec<Seal> =
             due.iter().copied().filter(|it| self.seals.binary_search(it).is_err()).collect();

@@ -28,7 +28,7 @@ impl Log {
         self.dir.check()?;
         if offset >= self.end {
             // An epoch may have begun here without a single record.
-            self.epochs.truncate_end(self.end);
+            self.epochs.truncate_end(self.end, self.segments[0].base);
             return Ok(false);
         }
         if self.segments[0].base > offset {
@@ -73,8 +73,8 @@ impl Log {
         self.recovery_point = self.recovery_point.min(base);
         self.high_watermark = self.high_watermark.min(offset);
         self.first_dirty = self.first_dirty.min(base);
-        let is_below_epochs = self.epochs().first().is_some_and(|first| offset < first.start_offset);
-        self.epochs.truncate_end(offset);
+        let is_below_epochs = self.epochs.saved().first().is_some_and(|first| offset < first.start_offset);
+        self.epochs.truncate_end(offset, self.segments[0].base);
         if mutant::is("producers-outlive-truncation") {
             self.producers.end_offset = self.end;
             return Ok(());

@@ -159,6 +159,99 @@ fn a_lost_log_start_offset_is_taken_from_the_leader_epochs() {
 }
 
 #[test]
+fn a_log_whose_records_are_all_deleted_keeps_its_start_in_the_leader_epochs() {
+    for truncations in [&[][..], &[50], &[45], &[45, 25]] {
+        let (bench, _) = closed();
+        let (mut log, _) = bench.open(true, 50);
+        log.delete_records_before(50).unwrap();
+        log.save_log_start().unwrap();
+        for offset in truncations {
+            log.truncate_to(*offset, NOW).unwrap();
+        }
+        let start = log.log_start();
+        let options = OpenOptions { log_start: LOST, ..bench.options(true) };
+        for _ in 0..2 {
+            log.flush(NOW).unwrap();
+            let summary = log.close_at_shutdown().unwrap().unwrap();
+            assert_eq!(summary.epochs.first().map(|it| it.start_offset), Some(start), "{truncations:?}");
+            log = bench.open_with(&options).unwrap().0;
+            assert_eq!(log.log_start(), start, "{truncations:?}");
+        }
+        // The saved offset must not hide the records that follow a truncation.
+        log.truncate_to(10, NOW).unwrap();
+        fill(&mut log, 10, 5);
+        drop(log);
+        assert_eq!(bench.open_with(&OpenOptions { clean: false, ..options }).unwrap().0.log_start(), 10);
+    }
+}
+
+#[test]
+fn a_saved_log_start_above_the_log_end_does_not_hide_later_records() {
+    let (bench, _) = closed();
+    bench.overwrite(crate::epochs::FILE, b"0\n1\n0 70\n");
+    fill(&mut bench.open(true, 50).0, 10, 5);
+    let options = OpenOptions { log_start: LOST, ..bench.options(false) };
+    assert_eq!(bench.open_with(&options).unwrap().0.log_start(), 50);
+}
+
+#[test]
+fn the_first_epoch_after_batches_without_one_is_not_the_log_start() {
+    let (bench, log) = filled_log(small(), 2, 5);
+    log.close().unwrap();
+    let batches =
+        [(0, 0), (5, -1)].map(|(base, epoch)| build(BatchBuilder::new(base).leader_epoch(epoch), 5, NOW));
+    bench.overwrite(&name(0, "log"), &batches.concat());
+    bench.overwrite(crate::epochs::FILE, b"0\n1\n1 10\n");
+    let options = OpenOptions { log_start: LOST, ..bench.options(true) };
+    assert_eq!(bench.open_with(&options).unwrap().0.log_start(), 0);
+}
+
+/// A durable log that has lost the first time index, and the content of that file.
+fn without_time_index() -> (Bench, Vec<u8>) {
+    let (bench, mut log) = filled_log(small(), 10, 5);
+    log.flush(NOW).unwrap();
+    drop(log);
+    let index = bench.file(&name(0, "timeindex"));
+    assert!(!index.is_empty());
+    bench.remove(&name(0, "timeindex"));
+    bench.disk.sync_dir(Path::new("/data/t-0")).unwrap();
+    (bench, index)
+}
+
+#[test]
+fn an_interrupted_index_rebuild_is_repeated() {
+    for seed in 0..8 {
+        for step in 0.. {
+            let (bench, index) = without_time_index();
+            let dir = bench.dir();
+            bench.disk.fail_at(bench.disk.calls() + step, Fault::PowerCut);
+            drop(Log::open(&dir, &partition(), &OpenOptions { recovery_point: 50, ..bench.options(false) }));
+            drop(dir);
+            if bench.disk.is_on() {
+                assert!(step > 0);
+                break;
+            }
+            bench.disk.power_on(seed);
+            bench.open(false, 50);
+            assert_eq!(bench.file(&name(0, "timeindex")), index, "seed {seed}, step {step}");
+            assert_eq!(bench.open(false, 50).1.repairs, [], "seed {seed}, step {step}");
+        }
+    }
+}
+
+#[test]
+fn an_index_rebuild_on_a_full_disk_is_repeated_after_a_kill() {
+    let (bench, index) = without_time_index();
+    bench.remove(&name(0, "index"));
+    bench.disk.set_free_space(Some(0));
+    assert_eq!(records(&bench.open(false, 50).0, 0).len(), 50);
+    assert_eq!(bench.file(&name(0, "timeindex")), []);
+    bench.disk.set_free_space(None);
+    bench.open(false, 50);
+    assert_eq!(bench.file(&name(0, "timeindex")), index);
+}
+
+#[test]
 fn producers_are_replayed_if_all_snapshots_are_lost() {
     let (bench, mut log) = empty_log(small());
     append(&mut log, &idempotent(7, 0, 0, 5)).unwrap();
