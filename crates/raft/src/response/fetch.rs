@@ -149,8 +149,12 @@ mod tests {
 
     /// Node 1 with an empty log, restarted as a follower of node 3 in epoch 4. Its voter set has the old port.
     fn restarted() -> Node {
+        restarted_with(&[(1, 9001), (2, 9002), (3, OLD_PORT)])
+    }
+
+    fn restarted_with(voters: &[(i32, u16)]) -> Node {
         let mut config = Config::new("c", 1, Uuid::from_u128(1));
-        let voters = [(1, 9001), (2, 9002), (3, OLD_PORT)].map(|(id, port)| (id, HostPort::new("n", port)));
+        let voters = voters.iter().map(|(id, port)| (*id, HostPort::new("n", *port)));
         config.static_voters = VoterSet::from_static("CONTROLLER", voters);
         config.bootstrap = vec![HostPort::new("n", BOOTSTRAP_PORT)];
         let election =
@@ -203,6 +207,19 @@ mod tests {
             assert_eq!(port, expected, "{error:?}");
             assert_eq!(matches!(request, Request::FetchSnapshot(_)), error.is_none());
             assert_eq!(node.leader_info("CONTROLLER").at.unwrap().port, expected);
+        }
+    }
+
+    #[test]
+    fn a_node_that_knows_only_the_id_of_its_leader_follows_it_after_one_fetch() {
+        for voters in [&[][..], &[(2, 9002)]] {
+            for error in [Fault::None, Fault::NotLeaderOrFollower] {
+                let mut node = restarted_with(voters);
+                let (_, correlation, _) = next_request(&mut node);
+                node.handle_response(0, correlation, Some(response(error, 4, NEW_PORT)));
+                assert!(matches!(node.role, Role::Follower(_)), "{error:?}");
+                assert_eq!(next_request(&mut node).0, NEW_PORT, "{error:?}");
+            }
         }
     }
 

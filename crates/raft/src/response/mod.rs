@@ -90,7 +90,9 @@ impl Node {
         }
         let stale_view = matches!(error, Fault::FencedLeaderEpoch | Fault::NotLeaderOrFollower);
         let has_newer_view = leader.epoch > self.epoch || stale_view;
-        let finds_leader = leader.id.is_some() && self.leader().is_none();
+        // An unattached node may have the leader's id from `quorum-state`, which has no address.
+        let finds_address = matches!(self.role, crate::Role::Unattached(_)) && !endpoints.is_empty();
+        let finds_leader = leader.id.is_some() && (self.leader().is_none() || finds_address);
         if has_newer_view || finds_leader {
             return match self.adopt(now, leader.id, leader.epoch, endpoints) {
                 Ok(_) if !has_newer_view && error.is_none() => CommonOutcome::Continue,
