@@ -154,6 +154,8 @@ impl Node {
             Role::Unattached(role) => Some(role.election_at),
             Role::Candidate(role) => Some(role.election_at),
             Role::Resigned(role) => Some(role.election_at),
+            // The voter set may be outdated, so leave time to fetch from the bootstrap servers.
+            Role::Prospective(role) if now >= role.election_at && self.has_other_bootstrap_server() => None,
             Role::Prospective(role) if !role.tally.is_lost() => Some(role.election_at),
             _ => None,
         };
@@ -168,6 +170,13 @@ impl Node {
         };
         let voted = if epoch == self.epoch { self.role.voted(self.key()) } else { None };
         self.enter(epoch, Role::Unattached(Unattached { leader, voted, election_at }), true);
+    }
+
+    /// Whether a bootstrap server has an address that is not in the voter set, so that no pre-vote reaches it.
+    fn has_other_bootstrap_server(&self) -> bool {
+        let is_voter =
+            |at| self.voters().iter().any(|voter| voter.endpoints.get(&self.config.listener) == Some(at));
+        !self.config.bootstrap.iter().all(is_voter)
     }
 
     /// Becomes a follower of a leader whose endpoints are known.

@@ -223,6 +223,37 @@ mod tests {
         }
     }
 
+    /// Runs a voter whose voter set lacks its leader for a minute. `respond` gets the time, the port and the request.
+    fn finds_its_leader(respond: impl Fn(Millis, u16, &Request) -> Option<Response>) -> bool {
+        let mut node = restarted_with(&[(1, 9001), (2, 9002), (4, 9004)]);
+        (0..60_000).step_by(10).any(|now| {
+            node.handle_timeout(now);
+            let effects: Vec<Effect> = std::iter::from_fn(|| node.poll_effect()).collect();
+            for effect in effects {
+                if let Effect::Send { to, correlation, request } = effect {
+                    node.handle_response(now, correlation, respond(now, to.at.port, &request));
+                }
+            }
+            matches!(node.role, Role::Follower(_))
+        })
+    }
+
+    #[test]
+    fn a_rejected_pre_vote_gives_the_address_of_the_leader() {
+        assert!(finds_its_leader(|_, port, request| {
+            let leader = Leader { id: Some(3), epoch: 4, at: Some(HostPort::new("n", NEW_PORT)) };
+            let vote = crate::message::VoteResponse { error: Fault::None, leader, granted: false };
+            (port == 9002 && matches!(request, Request::Vote(_))).then_some(Response::Vote(vote))
+        }));
+    }
+
+    #[test]
+    fn a_voter_that_reaches_no_other_keeps_asking_the_bootstrap_servers() {
+        assert!(finds_its_leader(|now, port, _| {
+            (now > 10_000 && port == BOOTSTRAP_PORT).then(|| response(Fault::None, 4, NEW_PORT))
+        }));
+    }
+
     #[test]
     fn an_address_at_which_the_leader_responds_is_kept() {
         let mut node = restarted();

@@ -7,7 +7,7 @@ mod voters;
 
 use crate::message::Leader;
 use crate::node::Node;
-use crate::{Endpoints, Fault, Millis, Notice, Response};
+use crate::{Endpoints, Fault, Millis, Notice, Response, Role};
 
 /// The outcome of the checks common to all responses (Kafka's `maybeHandleCommonResponse`).
 pub(crate) enum CommonOutcome {
@@ -58,7 +58,7 @@ impl Node {
     fn handle_top_level_error(&mut self, now: Millis, peer: i32, fault: Fault) -> bool {
         match fault {
             // The voter does not support pre-vote, so become a candidate as before KIP-996.
-            Fault::UnsupportedVersion if matches!(self.role, crate::Role::Prospective(_)) => {
+            Fault::UnsupportedVersion if matches!(self.role, Role::Prospective(_)) => {
                 self.become_candidate(now);
                 true
             }
@@ -90,8 +90,12 @@ impl Node {
         }
         let stale_view = matches!(error, Fault::FencedLeaderEpoch | Fault::NotLeaderOrFollower);
         let has_newer_view = leader.epoch > self.epoch || stale_view;
-        // An unattached node may have the leader's id from `quorum-state`, which has no address.
-        let finds_address = matches!(self.role, crate::Role::Unattached(_)) && !endpoints.is_empty();
+        // The leader's id may come from `quorum-state`, which has no address.
+        let lacks_address = match &self.role {
+            Role::Prospective(role) => role.leader_endpoints.is_empty(),
+            role => matches!(role, Role::Unattached(_)),
+        };
+        let finds_address = lacks_address && !endpoints.is_empty();
         let finds_leader = leader.id.is_some() && (self.leader().is_none() || finds_address);
         if has_newer_view || finds_leader {
             return match self.adopt(now, leader.id, leader.epoch, endpoints) {
