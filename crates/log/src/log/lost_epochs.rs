@@ -35,12 +35,19 @@ impl Log {
         if self.first_epoch(0)?.is_some_and(is_old) {
             return Ok(true);
         }
-        let Some(segment) = self.segments.iter().rfind(|it| it.base < offset) else { return Ok(false) };
-        let files = segment.files(&self.dir, &self.path);
-        let Some(located) = segment.locate(files, offset - 1)? else { return Ok(false) };
-        let file = files.file(FileKind::Log)?;
-        let head = Heads::new(files, &*file, located.position, segment.size).next()?;
-        Ok(head.is_some_and(|head| is_old(head.leader_epoch)))
+        // Compaction may have left a gap before `offset`, so the index does not lead to that batch.
+        for segment in self.segments.iter().rev().filter(|it| it.base < offset) {
+            let files = segment.files(&self.dir, &self.path);
+            let file = files.file(FileKind::Log)?;
+            let (mut heads, mut last) = (Heads::new(files, &*file, 0, segment.size), None);
+            while let Some(head) = heads.next()?.filter(|head| head.base_offset < offset) {
+                last = Some(head.leader_epoch);
+            }
+            if let Some(epoch) = last {
+                return Ok(is_old(epoch));
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the epoch of the first batch in the segment at index `at`, which is -1 in the old message formats.

@@ -196,14 +196,16 @@ fn a_saved_log_start_above_the_log_end_does_not_hide_later_records() {
 
 #[test]
 fn the_first_epoch_after_batches_without_one_is_not_the_log_start() {
-    let (bench, log) = filled_log(small(), 2, 5);
-    log.close().unwrap();
-    let batches =
-        [(0, 0), (5, -1)].map(|(base, epoch)| build(BatchBuilder::new(base).leader_epoch(epoch), 5, NOW));
-    bench.overwrite(&name(0, "log"), &batches.concat());
-    bench.overwrite(crate::epochs::FILE, b"0\n1\n1 10\n");
-    let options = OpenOptions { log_start: LOST, ..bench.options(true) };
-    assert_eq!(bench.open_with(&options).unwrap().0.log_start(), 0);
+    for start in [10, 12] {
+        let (bench, log) = filled_log(small(), 3, 5);
+        log.close().unwrap();
+        let batches = [(0, 0), (5, -1), (start, 1)]
+            .map(|(base, epoch)| build(BatchBuilder::new(base).leader_epoch(epoch), 5, NOW));
+        bench.overwrite(&name(0, "log"), &batches.concat());
+        bench.overwrite(crate::epochs::FILE, format!("0\n1\n1 {start}\n").as_bytes());
+        let options = OpenOptions { log_start: LOST, ..bench.options(true) };
+        assert_eq!(bench.open_with(&options).unwrap().0.log_start(), 0, "{start}");
+    }
 }
 
 /// A durable log that has lost the first time index, and the content of that file.
