@@ -260,7 +260,7 @@ mod tests {
     fn started(url: &str, refresh: Duration, previous: Option<&KeyCache>) -> KeyCache {
         let source =
             HttpEndpoint::new(url, &|_| None).map_or_else(|_| Source::File(url.to_owned()), Source::Http);
-        let schedule = Schedule { refresh, max_backoff: MIN_PAUSE, ..Schedule::default() };
+        let schedule = Schedule { refresh, max_backoff: MIN_PAUSE, demand: HOUR, ..Schedule::default() };
         let mut cache = KeyCache::new(url.to_owned(), source, schedule).unwrap();
         cache.start(previous).unwrap();
         cache

@@ -97,7 +97,8 @@ fn closed_connections_release_their_slots() {
 fn a_lower_limit_closes_those_that_were_silent_for_longest() {
     let server = Server::with("num.network.threads=1");
     let mut clients: Vec<Client> = (0..4).map(|_| server.client()).collect();
-    for index in [2, 0, 3, 1] {
+    // The response to client 1 shows that the activity of client 0 is recorded.
+    for index in [2, 0, 1, 3] {
         clients[index].call(1, &all());
         std::thread::sleep(Duration::from_millis(20));
     }

@@ -29,26 +29,31 @@ impl Broker {
         assert!(!heartbeats.call(1, &heartbeat).is_fenced);
         // The node itself responds to the controller's ApiVersions requests. On a stalled machine the controller
         // gives up waiting for it, and connects again.
+        let began = Instant::now();
         let watched = loop {
+            assert!(began.elapsed() < TEST_TIMEOUT, "the controller keeps no liveness connection");
             let (mut watched, controller) = listener.accept().unwrap();
             let mut node = TcpStream::connect(server.at("PLAINTEXT")).unwrap();
-            relay_frame(&mut watched, &mut node);
-            relay_frame(&mut node, &mut watched);
-            let request = relay_frame(&mut watched, &mut node);
+            let relayed = relay_frame(&mut watched, &mut node)
+                .and_then(|_| relay_frame(&mut node, &mut watched))
+                .and_then(|_| relay_frame(&mut watched, &mut node));
+            let Ok(request) = relayed else { continue };
             let version = i16::from_be_bytes([request[2], request[3]]);
             let (correlation_id, mut response) =
-                decode::<ApiVersionsRequest>(&read_frame(&mut node), version);
+                decode::<ApiVersionsRequest>(&read_frame(&mut node).unwrap(), version);
             let address = &mut response.supported_features.last_mut().unwrap().name;
             assert_eq!(*address, format!("ottla.client.address={}", node.local_addr().unwrap()));
             if is_direct {
                 *address = format!("ottla.client.address={controller}");
             }
-            write_frame(
+            let written = write_frame(
                 &mut watched,
                 &[&correlation_id.to_be_bytes()[..], &response.to_vec(version).unwrap()].concat(),
             );
             watched.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-            if watched.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+            if written.is_ok()
+                && watched.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+            {
                 break watched;
             }
         };
@@ -57,22 +62,20 @@ impl Broker {
     }
 }
 
-fn read_frame(from: &mut TcpStream) -> Vec<u8> {
+fn read_frame(from: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     let mut length = [0; 4];
-    from.read_exact(&mut length).unwrap();
+    from.read_exact(&mut length)?;
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-    from.read_exact(&mut frame).unwrap();
-    frame
+    from.read_exact(&mut frame).map(|()| frame)
 }
 
-fn write_frame(to: &mut TcpStream, frame: &[u8]) {
-    to.write_all(&[&(frame.len() as u32).to_be_bytes()[..], frame].concat()).unwrap();
+fn write_frame(to: &mut TcpStream, frame: &[u8]) -> std::io::Result<()> {
+    to.write_all(&[&(frame.len() as u32).to_be_bytes()[..], frame].concat())
 }
 
-fn relay_frame(from: &mut TcpStream, to: &mut TcpStream) -> Vec<u8> {
-    let frame = read_frame(from);
-    write_frame(to, &frame);
-    frame
+fn relay_frame(from: &mut TcpStream, to: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+    let frame = read_frame(from)?;
+    write_frame(to, &frame).map(|()| frame)
 }
 
 /// Whether broker 2 loses its leadership within this time.

@@ -234,11 +234,13 @@ async fn peers_share_a_connection_and_tell_when_it_breaks() {
     peers.connection(&peer).await.unwrap();
     assert_eq!(*accepted.lock(), 2, "a broken one is replaced");
 
-    let gone = Peer { id: 4, host: "127.0.0.1".to_owned(), port: 1 };
+    let (port, _socket) = crate::cluster::closed_port();
+    let gone = Peer { id: 4, host: "127.0.0.1".to_owned(), port };
+    // The backoff begins before the first attempt returns.
+    let began = Instant::now();
     peers.connection(&gone).await.unwrap_err();
-    let failed = Instant::now();
     peers.connection(&gone).await.unwrap_err();
-    assert!(failed.elapsed() >= Duration::from_millis(48), "first pause and its random part");
+    assert!(began.elapsed() >= Duration::from_millis(48), "first pause and its random part");
 }
 
 #[tokio::test]

@@ -29,7 +29,7 @@ const END: i64 = 110;
 struct BrokerState {
     fetches: u32,
     joins: u32,
-    beats: u32,
+    is_rebalance_due: bool,
     commits: Vec<(i32, i64)>,
     left: bool,
 }
@@ -136,8 +136,8 @@ async fn broker() -> (Cluster, Arc<Mutex<BrokerState>>) {
                 frame(head, &SyncGroupResponse { assignment, ..Default::default() })
             }
             Heartbeat => {
-                state.beats += 1;
-                let code = if state.beats == 2 { ErrorCode::RebalanceInProgress } else { ErrorCode::None };
+                let is_due = std::mem::take(&mut state.is_rebalance_due);
+                let code = if is_due { ErrorCode::RebalanceInProgress } else { ErrorCode::None };
                 frame(head, &HeartbeatResponse { error_code: code.code(), ..Default::default() })
             }
             OffsetFetch => {
@@ -264,7 +264,8 @@ async fn a_member_joins_reads_from_its_offset_rebalances_and_leaves() {
     }
     assert_eq!((consumer.member_id(), consumer.generation()), ("m-1", 1));
     assert_eq!(offsets(&mut consumer).await, [105, 106, 107, 108, 109]);
-    // The second heartbeat starts a rebalance: the consumer commits, then revokes all partitions.
+    // The next heartbeat starts a rebalance: the consumer commits, then revokes all partitions.
+    state.lock().is_rebalance_due = true;
     let revoked = loop {
         match consumer.poll(Duration::from_secs(60)).await.unwrap() {
             Polled::Revoked(partitions) => break partitions,
