@@ -156,6 +156,7 @@ impl Replica {
             "the log of {self:?} ended at offset {end}, but tiered storage has the offsets {start} to {}; continuing after them",
             segment.end_offset
         );
+        self.checkpoint_tiered_start();
         self.abort_lost_transactions(hold, host);
         self.restore_remote_epochs(remote).map(|()| true)
     }

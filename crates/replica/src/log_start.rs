@@ -3,7 +3,7 @@
 //! The leader responds when it and every electable follower have the offset in their checkpoint files. A follower
 //! therefore reports only its durable log start offset. The host writes the file in the background.
 
-use ottla_log::Log;
+use ottla_log::{Log, OpenOptions};
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
 
@@ -17,7 +17,7 @@ pub(crate) struct LogStartCheckpoint {
     durable: i64,
     /// The log start offset that was found at startup, which may not be in the checkpoint file.
     recovered: i64,
-    /// The offset that DeleteRecords or the leader waits for. A replica's own retention is left to the periodic checkpoint.
+    /// The offset that DeleteRecords, the leader or tiered retention waits for. Other retention is left to the periodic checkpoint.
     wanted: i64,
     /// The offset that is being written.
     writing: Option<i64>,
@@ -61,6 +61,10 @@ impl Replica {
     pub fn track_log_start(&mut self, checkpointed: Option<i64>) {
         self.log_start.recovered = self.log.as_ref().map_or(0, Log::log_start);
         self.log_start.durable = checkpointed.unwrap_or(0).clamp(0, self.log_start.recovered);
+        // Until the file has it again, the leader epochs are the only copy.
+        if checkpointed == Some(OpenOptions::LOST) {
+            self.log_start.want(self.log_start.recovered);
+        }
     }
 
     /// Returns whether [`Replica::begin_log_start_checkpoint`] has an offset to write.

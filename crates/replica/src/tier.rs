@@ -25,6 +25,14 @@ fn uploaded_end(log: &Log, remote: &RemoteLog) -> i64 {
     remote.uploaded_end(&lineage(log), log.local_log_start())
 }
 
+/// Returns whether retention would delete a segment of a tiered log that reaches past the `checkpointed` log start offset.
+/// It may not be uploaded, so a replica that then lost its leader epochs would wait for remote records that do not exist.
+/// A full disk cannot wait, because the checkpoint needs space.
+fn awaits_checkpoint(log: &Log, checkpointed: i64) -> bool {
+    let mut ends = log.segments().skip(1).map(|(base, _)| base).take_while(|end| *end <= log.log_start());
+    log.is_tiered() && log.dir().level() < Level::Refuse && ends.any(|end| end > checkpointed)
+}
+
 impl Replica {
     /// Applies `remote.storage.enable` to the log. Turning it off cannot be undone, so that waits for current metadata: a
     /// starting broker replays configurations from before tiering was enabled. A leader always has it.
@@ -52,9 +60,10 @@ impl Replica {
         host: &impl Host,
     ) -> Result<usize, Error> {
         let config = self.config.clone();
-        let rules = config.remote;
+        let (rules, checkpointed) = (config.remote, self.log_start.durable(i64::MAX));
         let deleted =
             self.maintain(host, |log| match remote.filter(|_| rules.enabled && !rules.copy_disabled) {
+                _ if awaits_checkpoint(log, checkpointed) => log.delete_segments_below(checkpointed, now_ms),
                 Some(remote) => {
                     log.restore_leader_epochs()?;
                     let uploaded_end = uploaded_end(log, remote);
@@ -70,7 +79,15 @@ impl Replica {
                 }
                 None => log.apply_retention(now_ms).map(|deleted| deleted.segments()),
             });
+        self.checkpoint_tiered_start();
         deleted.unwrap_or(Ok(0))
+    }
+
+    /// Asks for a checkpoint of the log start offset, which the segments of a tiered log do not show.
+    pub(crate) fn checkpoint_tiered_start(&mut self) {
+        if let Some(log) = self.log.as_ref().filter(|log| log.is_tiered()) {
+            self.log_start.want(log.log_start());
+        }
     }
 
     /// Returns the largest timestamp and size of each local segment that is wholly in the store, in offset order.
@@ -218,6 +235,7 @@ impl Replica {
             info!("retention or a recorded deletion raised the log start offset of {self:?} to {start}");
         }
         self.maintain(host, |log| log.follow_log_start(start));
+        self.checkpoint_tiered_start();
         let Some(view) = self.leader_view(host) else { return Vec::new() };
         let due = remote.segments().filter_map(|it| Some((it, view.deletion_reason(remote, it, now_ms)?)));
         due.take(limit).map(|(segment, reason)| (RemoteSegment::clone(segment), reason)).collect()
@@ -255,6 +273,7 @@ impl Replica {
             log.high_watermark(),
         );
         self.effects.asks_anew = true;
+        self.checkpoint_tiered_start();
         restarted.and(lowered).map(|()| true)
     }
 }

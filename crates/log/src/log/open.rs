@@ -359,8 +359,8 @@ impl Log {
             log.epochs.truncate_start(start);
         }
         log.init_state(known_end, recovered, has_lost_epochs, options, &mut report)?;
-        if saved_start > Some(log.end) {
-            // As the fallback for the log start offset, it would hide the next records.
+        // The fallback for the log start offset must neither hide the next records, nor stay lost until the next flush.
+        if saved_start > Some(log.end) || (has_lost_epochs && log.start > 0) {
             log.save_log_start()?;
         }
         log.load_boundaries()?;

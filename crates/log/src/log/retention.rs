@@ -87,7 +87,7 @@ impl Log {
     ///
     /// [`LogDir::remove_deleted_files`]: crate::LogDir::remove_deleted_files
     pub fn apply_retention(&mut self, now_ms: i64) -> Result<Deleted, Error> {
-        let below_start = self.delete_below_start(now_ms)?;
+        let below_start = self.delete_segments_below(self.start, now_ms)?;
         if !self.config.delete || self.hold.is_some() {
             return Ok(Deleted { below_start, ..Deleted::default() });
         }
@@ -101,13 +101,15 @@ impl Log {
         Ok(Deleted { below_start, by_size, by_time })
     }
 
-    /// Deletes the segments below the log start offset, and the files that no segment needs.
-    pub(super) fn delete_below_start(&mut self, now_ms: i64) -> Result<usize, Error> {
+    /// Deletes the segments that are below both `offset` and the log start offset, and the files that no segment needs.
+    /// Returns the number of deleted segments.
+    pub fn delete_segments_below(&mut self, offset: Offset, now_ms: i64) -> Result<usize, Error> {
         self.dir.check()?;
         self.prune_snapshots()?;
         self.update_seals()?;
         self.prune_boundaries(self.recovery_point)?;
-        let below_start = self.segments[1..].iter().take_while(|next| next.base <= self.start).count();
+        let below_start =
+            self.segments[1..].iter().take_while(|next| next.base <= self.start.min(offset)).count();
         self.delete_first(below_start, RemovalReason::BelowLogStart, now_ms)
     }
 

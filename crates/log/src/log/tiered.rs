@@ -342,7 +342,7 @@ impl Log {
         retention_bytes: i64,
         now_ms: i64,
     ) -> Result<usize, Error> {
-        let below_start = self.delete_below_start(now_ms)?;
+        let below_start = self.delete_segments_below(self.start, now_ms)?;
         let due = self.beyond_size(retention_bytes).max(self.expired_locally(retention_ms, now_ms)?);
         let is_all_due = due == self.segments.len();
         let deleted = self.delete_uploaded(due, uploaded_end, now_ms)?;

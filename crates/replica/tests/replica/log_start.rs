@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_config::TopicConfig;
+use ottla_log::disk_space::Level;
 use ottla_log::{CheckpointEntry, CheckpointKind, Log, OpenOptions, PartitionDir};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord};
@@ -11,6 +12,7 @@ use ottla_replica::{
     log_config,
 };
 use ottla_replication::follower::LeaderOffset;
+use ottla_tiering::RemoteLog;
 
 use crate::support::{Member, led_by_one, three};
 
@@ -238,6 +240,51 @@ fn retention_on_a_leader_needs_no_checkpoint_but_stays_in_the_periodic_one() {
     assert!(!one.replica.is_log_start_checkpoint_due());
     // The deletion of the segments is not durable.
     assert_eq!(Checkpoints::of(one.replica.log().unwrap()).log_start, Some(10));
+}
+
+#[test]
+fn a_lost_checkpoint_is_written_again_at_once() {
+    let [mut one, ..] = led_by_one(&[1]);
+    one.append_many(1, 10);
+    one.replica.log_mut().unwrap().delete_records_before(6).unwrap();
+    one.replica.track_log_start(Some(OpenOptions::LOST));
+    assert_eq!(one.replica.begin_log_start_checkpoint(), Some(6));
+}
+
+/// Returns a tiered leader whose retention has passed a segment that is not uploaded.
+fn expired_before_upload() -> Member {
+    let [mut one, ..] = three();
+    let config = Arc::make_mut(&mut one.config);
+    (config.remote.enabled, config.config.retention_bytes) = (true, 0);
+    one.replica.track_log_start(None);
+    one.lead(1, &[1]);
+    one.append_many(1, 10);
+    one.replica.log_mut().unwrap().roll(0).unwrap();
+    one.replica.apply_total_retention(&RemoteLog::default(), 1, &one.node);
+    assert_eq!(one.range(), (10, 10));
+    one
+}
+
+#[test]
+fn a_tiered_segment_outlives_the_checkpoint_that_includes_it() {
+    let (mut one, remote) = (expired_before_upload(), RemoteLog::default());
+    assert!(one.replica.is_log_start_checkpoint_due());
+    assert_eq!(one.replica.apply_retention(Some(&remote), 0, &one.node).unwrap(), 0);
+    one.checkpoint_log_start();
+    // A start that keeps rising does not hold up the older segments.
+    one.append_many(1, 10);
+    one.replica.log_mut().unwrap().roll(0).unwrap();
+    one.replica.apply_total_retention(&remote, 1, &one.node);
+    assert_eq!(one.replica.apply_retention(Some(&remote), 0, &one.node).unwrap(), 1);
+    one.checkpoint_log_start();
+    assert_eq!(one.replica.apply_retention(Some(&remote), 0, &one.node).unwrap(), 1);
+}
+
+#[test]
+fn a_full_disk_deletes_a_tiered_segment_before_the_checkpoint() {
+    let mut one = expired_before_upload();
+    one.replica.log().unwrap().dir().set_level(Level::Hold);
+    assert_eq!(one.replica.apply_retention(Some(&RemoteLog::default()), 0, &one.node).unwrap(), 1);
 }
 
 #[test]

@@ -159,6 +159,16 @@ fn a_lost_log_start_offset_is_taken_from_the_leader_epochs() {
 }
 
 #[test]
+fn rebuilt_leader_epochs_save_the_log_start_at_once() {
+    let (bench, _) = closed();
+    bench.remove(crate::epochs::FILE);
+    for log_start in [25, LOST] {
+        let options = OpenOptions { log_start, recovery_point: 50, ..bench.options(true) };
+        assert_eq!(bench.open_with(&options).unwrap().0.log_start(), 25);
+    }
+}
+
+#[test]
 fn a_log_whose_records_are_all_deleted_keeps_its_start_in_the_leader_epochs() {
     for truncations in [&[][..], &[50], &[45], &[45, 25]] {
         let (bench, _) = closed();
