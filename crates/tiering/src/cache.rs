@@ -39,6 +39,7 @@ impl MetadataCache {
     pub fn apply(&mut self, record: MetadataRecord) -> Result<(), Ignored> {
         let log = self.log(record.partition().topic_id, record.partition().partition);
         let known = |id| log.and_then(|log| log.segment(id));
+        let keeps_log_start = matches!(&record, MetadataRecord::Update(update) if update.keeps_log_start);
         let segment = match record {
             MetadataRecord::Segment(segment) => segment,
             MetadataRecord::Update(update) => RemoteSegment {
@@ -55,8 +56,14 @@ impl MetadataCache {
                 return Ok(());
             }
         };
-        if let Some(before) = known(segment.id).filter(|before| !before.state.may_become(segment.state)) {
-            return Err(Ignored::InvalidTransition(before.state, segment.state));
+        match (known(segment.id).map(|before| before.state), segment.state) {
+            (Some(before), after) if !before.may_become(after) => {
+                return Err(Ignored::InvalidTransition(before, after));
+            }
+            (Some(SegmentState::CopyFinished), SegmentState::DeleteStarted) if !keeps_log_start => {
+                self.change(key_of(&segment), |log| log.set_last_deleted(&segment));
+            }
+            _ => {}
         }
         self.store(segment);
         Ok(())

@@ -71,10 +71,12 @@ impl RemoteSegment {
     }
 
     fn records_through(&self, states: &[SegmentState]) -> Vec<MetadataRecord> {
-        let started =
-            MetadataRecord::Segment(RemoteSegment { state: SegmentState::CopyStarted, ..self.clone() });
+        let mut segment = RemoteSegment { state: SegmentState::CopyStarted, ..self.clone() };
+        let started = MetadataRecord::Segment(segment.clone());
         let update = |state: &SegmentState| {
-            MetadataRecord::update(self, *state, self.broker_id, self.event_timestamp_ms)
+            let record = MetadataRecord::update(&segment, *state, self.broker_id, self.event_timestamp_ms);
+            segment.state = *state;
+            record
         };
         std::iter::once(started).chain(states.iter().map(update)).collect()
     }

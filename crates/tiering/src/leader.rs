@@ -168,7 +168,15 @@ impl LeaderView {
         // A segment's first epoch begins at its uploader's log start offset, if that was inside the segment.
         let first_kept =
             |it: &Arc<RemoteSegment>| it.leader_epochs.first().map_or(it.start_offset, |(_, first)| *first);
-        unrecognised.map(first_kept).fold(remote.deleted_end(), Offset::min).max(start)
+        // After an unclean election, later epochs reuse the offsets of the deleted records.
+        let deleted_epoch = remote.last_deleted().map(|it| it.last_epoch());
+        let reused = self
+            .lineage
+            .epochs()
+            .iter()
+            .find(|(epoch, _)| Some(*epoch) > deleted_epoch)
+            .map(|(_, first)| *first);
+        unrecognised.map(first_kept).chain(reused).fold(remote.deleted_end(), Offset::min).max(start)
     }
 
     /// Returns the size of the log. Offsets that are both local and remote, or in several segments, count once.

@@ -13,6 +13,8 @@ const PARTITION_DELETE: u32 = 2;
 /// Version 1 (KIP-1266) only adds tagged fields. Version 0 is written.
 const MAX_VERSION: u32 = 1;
 const TXN_INDEX_EMPTY_TAG: u32 = 0;
+/// Ottla's own tag, which has no content. Apache Kafka numbers its tags from 0, and skips unknown ones.
+const KEEPS_LOG_START_TAG: u32 = 10_000;
 const EPOCH_ENTRY_BYTES: usize = 13;
 const MAX_TOPIC_BYTES: usize = 249;
 
@@ -44,6 +46,9 @@ pub struct SegmentUpdate {
     pub custom_metadata: Option<Bytes>,
     /// The new state.
     pub state: SegmentState,
+    /// Whether it is a deletion that says nothing about the log start offset. So is that of an unfinished upload, which may
+    /// have finished meanwhile.
+    pub keeps_log_start: bool,
 }
 
 /// A step in the deletion of a whole partition.
@@ -95,6 +100,8 @@ impl MetadataRecord {
             event_timestamp_ms: now_ms,
             custom_metadata: segment.custom_metadata.clone(),
             state,
+            keeps_log_start: (segment.state, state)
+                == (SegmentState::CopyStarted, SegmentState::DeleteStarted),
         })
     }
 
@@ -149,6 +156,10 @@ impl MetadataRecord {
                 out.i64(update.event_timestamp_ms);
                 out.nullable_bytes(update.custom_metadata.as_deref())?;
                 out.i8(update.state as i8);
+                if update.keeps_log_start {
+                    out.uvarint(1);
+                    return out.tagged(KEEPS_LOG_START_TAG, |_| Ok(()));
+                }
             }
             MetadataRecord::PartitionDelete(delete) => {
                 out.i32(delete.broker_id);
@@ -183,6 +194,7 @@ impl MetadataRecord {
                 event_timestamp_ms: input.i64()?,
                 custom_metadata: input.nullable_bytes()?,
                 state: read_state(input)?,
+                keeps_log_start: has_tag(input, KEEPS_LOG_START_TAG)?,
             }),
             _ => MetadataRecord::PartitionDelete(PartitionDelete {
                 partition,
@@ -191,7 +203,7 @@ impl MetadataRecord {
                 state: input.i8()?,
             }),
         };
-        if kind != SEGMENT {
+        if kind == PARTITION_DELETE {
             input.skip_tags()?;
         }
         input.finish()?;
@@ -240,6 +252,17 @@ fn read_id(input: &mut Reader<'_>) -> Result<Uuid, RecordError> {
     let id = input.uuid()?;
     input.skip_tags()?;
     Ok(id)
+}
+
+/// Skips the tagged fields, and returns whether `wanted` is among them.
+fn has_tag(input: &mut Reader<'_>, wanted: u32) -> Result<bool, RecordError> {
+    let mut is_found = false;
+    for _ in 0..input.uvarint()? {
+        let (tag, end) = input.tag()?;
+        is_found |= tag == wanted;
+        input.skip_to(end);
+    }
+    Ok(is_found)
 }
 
 fn read_state(input: &mut Reader<'_>) -> Result<SegmentState, RecordError> {

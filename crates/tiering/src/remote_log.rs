@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_base::ids::Offset;
+use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::mutant;
 use uuid::Uuid;
 
@@ -19,7 +19,7 @@ pub struct RemoteLog {
     ends: BTreeMap<Uuid, Offset>,
     /// The longest offset range that a segment has had. It bounds a search by offset.
     max_span: i64,
-    /// The highest finished segment whose deletion has begun.
+    /// The last finished segment whose deletion has begun, by leader epoch and offset.
     last_deleted: Option<Arc<RemoteSegment>>,
     is_partition_deleted: bool,
 }
@@ -50,10 +50,15 @@ impl RemoteLog {
         self.by_end.is_empty()
     }
 
-    /// Returns the offset after the highest finished segment whose deletion is recorded. Offsets before it that no segment
-    /// holds were deleted. For later ones, the metadata is missing.
+    /// Returns the offset after the last finished segment whose deletion is recorded. In its history, earlier offsets that no
+    /// segment holds were deleted. For later ones, the metadata is missing.
     pub fn deleted_end(&self) -> Offset {
         self.last_deleted.as_ref().map_or(0, |segment| segment.next_offset())
+    }
+
+    /// Returns whether a recorded deletion reaches the record with this leader epoch and offset.
+    pub fn is_deletion_recorded(&self, epoch: LeaderEpoch, offset: Offset) -> bool {
+        self.last_deleted.as_ref().is_some_and(|it| epoch <= it.last_epoch() && offset <= it.end_offset)
     }
 
     pub(crate) fn last_deleted(&self) -> Option<&Arc<RemoteSegment>> {
@@ -61,7 +66,8 @@ impl RemoteLog {
     }
 
     pub(crate) fn set_last_deleted(&mut self, segment: &RemoteSegment) {
-        if segment.next_offset() > self.deleted_end() {
+        let place = |it: &RemoteSegment| (it.last_epoch(), it.end_offset);
+        if Some(place(segment)) > self.last_deleted.as_deref().map(place) {
             self.last_deleted =
                 Some(Arc::new(RemoteSegment { state: SegmentState::DeleteFinished, ..segment.clone() }));
         }
@@ -102,10 +108,7 @@ impl RemoteLog {
 
     /// Adds, replaces or removes a segment according to its state.
     pub(crate) fn store(&mut self, segment: RemoteSegment) {
-        let before = self.remove(segment.id).map(|before| before.state);
-        if (before, segment.state) == (Some(SegmentState::CopyFinished), SegmentState::DeleteStarted) {
-            self.set_last_deleted(&segment);
-        }
+        self.remove(segment.id);
         if segment.state != SegmentState::DeleteFinished {
             self.max_span = self.max_span.max(segment.end_offset - segment.start_offset);
             self.ends.insert(segment.id, segment.end_offset);

@@ -18,6 +18,7 @@ use crate::{MetadataRecord, RemoteLog, RemoteSegment, SegmentState};
 pub struct SegmentTask {
     segment: RemoteSegment,
     phase: Phase,
+    keeps_log_start: bool,
 }
 
 /// The work that a [`SegmentTask`] needs next.
@@ -51,19 +52,24 @@ enum Phase {
 impl SegmentTask {
     /// Starts the upload of a new segment.
     pub fn upload(segment: RemoteSegment) -> SegmentTask {
-        SegmentTask { segment, phase: Phase::Announce }
+        SegmentTask { segment, phase: Phase::Announce, keeps_log_start: false }
     }
 
     /// Starts or resumes the deletion of a segment that is in the metadata.
     pub fn delete(segment: RemoteSegment) -> SegmentTask {
-        SegmentTask { phase: deletion_phase(Some(segment.state)), segment }
+        SegmentTask { phase: deletion_phase(Some(segment.state)), segment, keeps_log_start: false }
+    }
+
+    /// Like [`SegmentTask::delete`], for a segment with records that stay in the local log.
+    pub fn delete_copy(segment: RemoteSegment) -> SegmentTask {
+        SegmentTask { keeps_log_start: true, ..SegmentTask::delete(segment) }
     }
 
     /// Starts to clean up after a journaled upload whose task has ended. The entry stays: remove it after a clean-up
     /// that began when no request of the upload could be in flight any more.
     pub fn clean_up(segment: RemoteSegment) -> SegmentTask {
         let phase = if mutant::is("tier-ignores-journal") { Phase::Done } else { Phase::Inspect };
-        SegmentTask { segment, phase }
+        SegmentTask { segment, phase, keeps_log_start: false }
     }
 
     /// Returns the segment.
@@ -85,7 +91,11 @@ impl SegmentTask {
             Phase::Commit => Step::ForgetUpload,
             Phase::DeleteObjects => Step::DeleteObjects,
             Phase::Publish(state) => {
-                Step::Publish(MetadataRecord::update(&self.segment, state, broker_id, now_ms))
+                let mut record = MetadataRecord::update(&self.segment, state, broker_id, now_ms);
+                if let MetadataRecord::Update(update) = &mut record {
+                    update.keeps_log_start |= self.keeps_log_start;
+                }
+                Step::Publish(record)
             }
             Phase::Done => return None,
         })

@@ -232,6 +232,42 @@ fn the_log_start_passes_a_gap_only_for_a_recorded_deletion_or_the_size_limit() {
 }
 
 #[test]
+fn deleting_an_abandoned_upload_or_a_copy_of_local_records_does_not_raise_the_log_start() {
+    let upload = started(200..300);
+    let mut finished = cache(std::slice::from_ref(&upload));
+    finished.apply(MetadataRecord::update(&upload, CopyFinished, 2, NOW)).unwrap();
+    let tasks =
+        [SegmentTask::delete(upload.clone()), SegmentTask::delete_copy(segment(200..300, &[(0, 200)]))];
+    let [Some(Step::Publish(abandoned)), Some(Step::Publish(copy))] = tasks.map(|it| it.step(1, NOW)) else {
+        panic!("no record")
+    };
+    let mut restated = upload.clone();
+    restated.state = DeleteStarted;
+    for record in [abandoned, copy, restated.records().pop().unwrap()] {
+        let mut cache = finished.clone();
+        cache.apply(MetadataRecord::decode(&record.encode()).unwrap()).unwrap();
+        assert_eq!(log_of(&cache).segment(upload.id).unwrap().state, DeleteStarted);
+        assert_eq!(leader(&[(0, 0)], &[200, 400]).retained_start(&log_of(&cache), NOW), 0);
+    }
+}
+
+#[test]
+fn a_deletion_in_a_lost_history_does_not_cover_the_records_that_reuse_its_offsets() {
+    let lost = segment(200..300, &[(0, 200)]);
+    let mut cache = cache(std::slice::from_ref(&lost));
+    delete(&mut cache, &lost);
+    let view = leader(&[(0, 0), (2, 100)], &[300, 400]);
+    let remote = cache.history(Uuid::nil(), 0);
+    assert_eq!(view.retained_start(&remote, NOW), 100);
+    assert!(remote.is_deletion_recorded(0, 199) && !remote.is_deletion_recorded(2, 199));
+
+    let own = segment(100..200, &[(2, 100)]);
+    cache.apply(MetadataRecord::Segment(own.clone())).unwrap();
+    delete(&mut cache, &own);
+    assert_eq!(view.retained_start(&cache.history(Uuid::nil(), 0), NOW), 200);
+}
+
+#[test]
 fn the_log_start_passes_records_that_were_deleted_before_their_upload() {
     let (deleted, kept) = (segment(20..38, &[(0, 20)]), segment(27..50, &[(0, 38)]));
     let (mut view, mut cache) = (leader(&[(0, 38)], &[50, 60]), cache(&[deleted.clone(), kept.clone()]));

@@ -92,11 +92,15 @@ impl RemoteLogManager {
         if let StoreState::Down(why) = state {
             return Err(why);
         }
-        let (name, from) = (partition.topic_id_partition(), remote.deleted_end().max(partition.log_start()));
+        let (name, from) = (partition.topic_id_partition(), partition.log_start());
         let stored = Box::pin(self.storage.inventory_of(&name, |id| remote.segment(id).is_none())).await;
         let whole =
             stored.map_err(|error| self.store_failed(&error))?.into_iter().filter_map(|it| it.metadata.ok());
-        Ok(whole.filter(|segment| segment.end_offset >= from).collect())
+        Ok(whole
+            .filter(|it| {
+                it.end_offset >= from && !remote.is_deletion_recorded(it.last_epoch(), it.end_offset)
+            })
+            .collect())
     }
 
     async fn record(&self, partition: &Partition, segments: &[Arc<RemoteSegment>]) -> Result<(), String> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_replica::TierHold;
-use ottla_tiering::SegmentTask;
+use ottla_tiering::{DeletionReason, SegmentTask};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -114,8 +114,10 @@ impl RemoteLogManager {
             if !self.store.borrow().access().allows_deletions() || !partition.is_leader() {
                 break;
             }
+            let is_copy = reason == DeletionReason::TieringDisabled && segment.end_offset >= view.log_start;
+            let task = if is_copy { SegmentTask::delete_copy(segment) } else { SegmentTask::delete(segment) };
             // One object that cannot be deleted must not hold up the others.
-            result = result.and(self.delete(SegmentTask::delete(segment), reason).await.map(|()| true));
+            result = result.and(self.delete(task, reason).await.map(|()| true));
         }
         result
     }
