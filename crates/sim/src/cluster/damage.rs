@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_controller::{DamagedLog, LocalBroker};
 use ottla_log::fs::{Disk, OpenMode, SimDisk};
-use ottla_log::{CheckpointKind, DirOptions, LogDir, PartitionDir};
+use ottla_log::{CheckpointKind, DirOptions, LogDir, OpenOptions, PartitionDir};
 use ottla_metadata::image::directory::LOST;
 use ottla_protocol::messages::AssignReplicasToDirsRequest;
 use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
@@ -55,6 +55,15 @@ fn try_read(disk: &SimDisk, path: &Path) -> std::io::Result<Vec<u8>> {
 
 fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
     try_read(disk, path).expect("SIM: a file")
+}
+
+/// Returns whether the log start offset checkpoint was lost, and does not have the offset of the log in `dir` again.
+pub fn lacks_log_start(disk: &SimDisk, dir: &Path) -> bool {
+    let name = dir.file_name().and_then(|name| name.to_str()?.rsplit_once('-'));
+    let (topic, index) = name.expect("SIM: a partition's directory");
+    let lost = format!("\n{topic} {index} {}\n", OpenOptions::LOST);
+    let file = try_read(disk, &Path::new(DIRECTORY).join(CheckpointKind::LogStart.file_name()));
+    file.is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(&lost))
 }
 
 /// Durably replaces or removes a file.
@@ -115,7 +124,10 @@ impl World {
         let files: Vec<&PathBuf> = files.iter().filter(|path| kind(path) == *chosen).collect();
         let path = files[self.random.index(files.len())].clone();
         // The leader epochs have the only other copy of a log start offset. No program could survive the loss of both.
-        if path.ends_with(CheckpointKind::LogStart.file_name()) && !self.nodes[node].lost_epochs.is_empty() {
+        if (path.ends_with(CheckpointKind::LogStart.file_name()) && !self.nodes[node].lost_epochs.is_empty())
+            || (path.ends_with("leader-epoch-checkpoint")
+                && path.parent().is_some_and(|dir| lacks_log_start(&disk, dir)))
+        {
             return;
         }
         let original = read(&disk, &path);

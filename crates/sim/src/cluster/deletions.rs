@@ -79,6 +79,10 @@ impl World {
                 let (keys, entries): (Vec<Key>, Vec<CheckpointEntry>) = due.unzip();
                 let truncations = process.checkpoints.borrow().truncations();
                 process.log_starts = (!keys.is_empty()).then_some((keys, entries, truncations));
+                // Saving the leader epochs may have failed.
+                if let Err(error) = process.dir.check() {
+                    self.failed(node, &error.to_string());
+                }
             }
             return;
         };

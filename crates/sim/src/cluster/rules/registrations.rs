@@ -60,6 +60,15 @@ impl Registrations {
                 );
                 unclean.push((key, after.leader_epoch));
             }
+            // Cancelling a reassignment can replace the ISR with a replica that is down, and is elected when it returns.
+            if ends && !after.has_leader() && after.isr.iter().any(|id| !before.isr.contains(id)) && !joined {
+                hold!(
+                    13,
+                    self.unclean,
+                    "the ISR is replaced although unclean elections are disabled: {before:?}, {after:?}"
+                );
+                unclean.push((key, after.leader_epoch));
+            }
             if self.elr && unclean.is_empty() && after.isr.len() < before.isr.len() && after.isr.is_empty() {
                 hold!(
                     15,

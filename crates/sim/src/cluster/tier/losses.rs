@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::NodeTier;
 use super::remote::{Remote, remote_log};
 use super::tasks::Running;
-use crate::cluster::damage::Damage;
+use crate::cluster::damage::{Damage, lacks_log_start};
 use crate::cluster::node::Node;
 use crate::cluster::partition::{Partition, PartitionEvent};
 use crate::cluster::plan::FaultKind;
@@ -53,7 +53,10 @@ impl World {
                 self.down(node);
                 let (Node { disk, lost_epochs, .. }, file) =
                     (&mut self.nodes[node], dir.join("leader-epoch-checkpoint"));
-                let Some(damage) = Damage::before(disk, &file) else { return };
+                let Some(damage) = Damage::before(disk, &file).filter(|_| !lacks_log_start(disk, &dir))
+                else {
+                    return;
+                };
                 lost_epochs.insert(key, damage);
                 let _ = disk.remove(&file).and_then(|()| disk.sync_dir(&dir));
             }
@@ -153,11 +156,12 @@ impl World {
         // A segment has no epochs for the records that were deleted before its upload.
         let without_epochs =
             log.epochs().first().filter(|_| lacks_epochs).map(|it| view.log_start..it.start_offset);
-        let gap = view
-            .gap(&remote, view.log_start)
-            .or(without_epochs)
-            .filter(|gap| gap.end > remote.deleted_end())?;
-        if Exemption::LostRemoteEpochs.applies(lacks_epochs && self.rules.had_unclean_election(key)) {
+        let is_ambiguous = lacks_epochs && self.rules.had_unclean_election(key);
+        // The leader must pass a deletion that is recorded in its own history by itself.
+        let gap = view.gap(&remote, view.log_start).or(without_epochs).filter(|gap| {
+            is_ambiguous || !remote.is_deletion_recorded(log.epoch_at(gap.end - 1).unwrap_or(0), gap.end - 1)
+        })?;
+        if Exemption::LostRemoteEpochs.applies(is_ambiguous) {
             // Two histories may have the record before its first known epoch.
             self.rules.delete_records(key, epoch, gap.end);
         }
