@@ -28,9 +28,10 @@ fn uploaded_end(log: &Log, remote: &RemoteLog) -> i64 {
 /// Returns whether retention would delete a segment of a tiered log that reaches past the `checkpointed` log start offset.
 /// It may not be uploaded, so a replica that then lost its leader epochs would wait for remote records that do not exist.
 /// A full disk cannot wait, because the checkpoint needs space.
-fn awaits_checkpoint(log: &Log, checkpointed: i64) -> bool {
+fn awaits_checkpoint(log: &Log, checkpointed: i64, host: &impl Host) -> bool {
+    let may_be_tiered = log.is_tiered() || !host.has_current_metadata();
     let mut ends = log.segments().skip(1).map(|(base, _)| base).take_while(|end| *end <= log.log_start());
-    log.is_tiered() && log.dir().level() < Level::Refuse && ends.any(|end| end > checkpointed)
+    may_be_tiered && log.dir().level() < Level::Refuse && ends.any(|end| end > checkpointed)
 }
 
 impl Replica {
@@ -44,6 +45,7 @@ impl Replica {
             && (is_enabled || matches!(self.role, Role::Leads(_)) || host.has_current_metadata())
         {
             log.set_tiered(is_enabled);
+            self.checkpoint_tiered_start();
             self.log_start_moved(host);
         }
     }
@@ -63,7 +65,9 @@ impl Replica {
         let (rules, checkpointed) = (config.remote, self.log_start.durable(i64::MAX));
         let deleted =
             self.maintain(host, |log| match remote.filter(|_| rules.enabled && !rules.copy_disabled) {
-                _ if awaits_checkpoint(log, checkpointed) => log.delete_segments_below(checkpointed, now_ms),
+                _ if awaits_checkpoint(log, checkpointed, host) => {
+                    log.delete_segments_below(checkpointed, now_ms)
+                }
                 Some(remote) => {
                     log.restore_leader_epochs()?;
                     let uploaded_end = uploaded_end(log, remote);
