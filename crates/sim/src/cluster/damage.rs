@@ -33,6 +33,12 @@ impl Damage {
         Some(Damage { path: path.to_owned(), original: try_read(disk, path).ok()? })
     }
 
+    /// Returns the base offset of the file, if it is a boundary file in the directory `dir`.
+    pub fn boundary_in(&self, dir: &Path) -> Option<i64> {
+        let (base, _) = self.path.file_name()?.to_str()?.split_once(".follows-")?;
+        base.parse().ok().filter(|_| self.is_in(dir))
+    }
+
     /// Returns whether the file is in the directory `dir`.
     pub fn is_in(&self, dir: &Path) -> bool {
         self.path.parent() == Some(dir)

@@ -168,7 +168,9 @@ impl World {
                     Ok(Some(partition)) => {
                         lost_epochs.remove(&key);
                         if let Some(before) = unflushed.remove(&key) {
-                            before.are_whole_in(partition.log());
+                            let log = partition.log();
+                            before
+                                .are_whole_in(log, damage.as_ref().and_then(|it| it.boundary_in(log.path())));
                         }
                         self.rules.opened(node, &partition);
                         process.partitions.insert(key, partition);

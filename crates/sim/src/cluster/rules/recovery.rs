@@ -17,13 +17,16 @@ impl Unflushed {
         Unflushed(unflushed.map(|pair| pair[0]).collect())
     }
 
-    /// Checks the same log after recovery.
-    pub fn are_whole_in(&self, log: &Log) {
-        for (base, size) in log.segments().filter(|(base, _)| *base < log.active_base()) {
+    /// Checks the same log after recovery. Before the segment at `lost_boundary`, whose boundary file a fault has removed, a lost
+    /// tail looks like a gap of compaction. The log must then report it, so that a follower fetches it again.
+    pub fn are_whole_in(&self, log: &Log, lost_boundary: Option<i64>) {
+        for ((base, size), (next, _)) in log.segments().zip(log.segments().skip(1)) {
+            let is_reported =
+                lost_boundary == Some(next) && log.unverified_gap().is_some_and(|gap| gap < next);
             let before = self.0.iter().find(|(known, _)| *known == base).map_or(size, |(_, size)| *size);
             hold!(
                 38,
-                size == before,
+                size == before || is_reported,
                 "segment {base} has {size} of {before} bytes, and later ones were kept"
             );
         }
