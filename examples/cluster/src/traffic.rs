@@ -34,6 +34,8 @@ const FATAL: &[i16] = &[1, 2, 10, 17, 18, 42, 45, 47, 59, 87];
 struct Partition {
     acknowledged: AtomicU64,
     read: AtomicU64,
+    /// Whether `acknowledged` is final.
+    has_producer_stopped: AtomicBool,
 }
 
 /// The progress of the producers and consumers, shared with the main thread.
@@ -127,7 +129,10 @@ pub(crate) fn begin(topic: &'static str, ports: Vec<(i32, u16)>, counters: Arc<C
                 let to = Route { topic, partition, ports: ports.clone(), connection: None };
                 let from = Route { topic, partition, ports: ports.clone(), connection: None };
                 let (one, other) = (counters.clone(), counters.clone());
-                loops.push(tokio::task::spawn_local(async move { one.ended(produce(to, &one).await) }));
+                loops.push(tokio::task::spawn_local(async move {
+                    one.ended(produce(to, &one).await);
+                    one.partitions[partition].has_producer_stopped.store(true, Ordering::SeqCst);
+                }));
                 loops.push(tokio::task::spawn_local(async move { other.ended(consume(from, &other).await) }));
             }
             for task in loops {
@@ -289,9 +294,8 @@ async fn consume(mut from: Route, counters: &Counters) -> Result<()> {
     let own = &counters.partitions[from.partition];
     let (mut offset, mut idle) = (0, Instant::now());
     loop {
-        let done = own.read.load(Ordering::SeqCst) >= own.acknowledged.load(Ordering::SeqCst);
-        if counters.finish.load(Ordering::SeqCst) {
-            if done {
+        if own.has_producer_stopped.load(Ordering::SeqCst) {
+            if own.read.load(Ordering::SeqCst) >= own.acknowledged.load(Ordering::SeqCst) {
                 return Ok(());
             }
             ensure!(
