@@ -111,6 +111,20 @@ impl Replica {
                         None => return wait,
                     }
                 }
+                // A truncation has lost producer state, which a new start from the tier brings back.
+                Next::Fetch(fetch)
+                    if let Some(log) = self
+                        .log
+                        .as_ref()
+                        .filter(|log| log.has_remote_records() && log.lacks_producers_at(fetch.offset))
+                        && let is_electable @ (None | Some(false)) =
+                            host.is_electable(fetch.leader_epoch) =>
+                {
+                    match is_electable {
+                        Some(_) => self.truncate(log.log_start(), host),
+                        None => return wait,
+                    }
+                }
                 Next::Fetch(fetch) if !matches!(self.copied_tail, CopiedTail::None) => {
                     match self.verify_copied_tail(fetch, host) {
                         TailStep::Continue => {}

@@ -114,7 +114,7 @@ pub struct Log {
     unsynced_snapshots: Vec<Offset>,
     /// The boundary files on disk, in no order.
     boundaries: Vec<Boundary>,
-    /// The seals of the transaction indexes on disk, in no order.
+    /// The seals on disk. Those of restored producer snapshots come first.
     seals: Vec<Seal>,
     /// See [`Log::unverified_gap`].
     unverified_gap: Option<Offset>,

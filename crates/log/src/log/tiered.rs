@@ -10,11 +10,12 @@ use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_records::{Entry, mutant};
 
 use super::identity::unless_corrupt;
+use super::seals::Seal;
 use super::{Log, OpenOptions, ReadUpTo, leftovers, snapshot_path};
 use crate::dir::{LogDir, PartitionDir, decode_pairs, encode_pairs};
 use crate::epochs::Epochs;
 use crate::error::Error;
-use crate::fs::{read_file, replace_file};
+use crate::fs::{OpenMode, read_file, replace_file};
 use crate::index::{AbortedIndex, FileKind, SegmentFiles};
 use crate::producers::{ProducerEntry, snapshot};
 use crate::slice::Slice;
@@ -93,7 +94,7 @@ impl Log {
     /// them. Returns false if those files are missing, damaged, or not durable and committed.
     ///
     /// Apache Kafka does not keep a snapshot for every segment: rebuilding one segment's indexes deletes the later snapshots.
-    /// The result omits what the batches up to the later snapshot replace anyway.
+    /// The result omits what the batches up to the later snapshot replace anyway: see [`Log::lacks_producers_at`].
     pub fn restore_remote_producers(
         dir: &LogDir,
         partition: &PartitionDir,
@@ -139,6 +140,7 @@ impl Log {
             entry.transaction_start = txn.first_offset;
         }
         let bytes = snapshot::encode(producers.iter().map(|(id, entry)| (*id, entry)));
+        dir.open_file(&path.join(Seal::restored(end).file_name()), OpenMode::Replace)?;
         let file = snapshot_path(&path, base);
         dir.changed("write", &file, replace_file(&**dir.disk(), &file, &bytes)).map(|()| true)
     }

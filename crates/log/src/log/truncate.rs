@@ -133,6 +133,9 @@ impl Log {
         self.high_watermark = offset;
         self.recovery_point = self.recovery_point.min(offset);
         self.first_dirty = offset;
+        if self.lacks_producers_at(offset) {
+            self.update_seals()?;
+        }
         Ok(())
     }
 

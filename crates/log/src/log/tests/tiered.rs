@@ -229,6 +229,12 @@ fn the_producer_state_of_remote_records_is_restored_from_a_later_snapshot() {
     assert_eq!(log.producers.encode(), expected);
     let aborted = log.aborted_transactions(0, 8).unwrap();
     assert!(matches!(aborted[..], [AbortedTxn { producer_id: 2, first_offset: 1, last_offset: 5, .. }]));
+    // The committed transaction of producer 3 is missing from the restored snapshot.
+    drop(log);
+    let mut log = recover(&bench);
+    assert!(log.lacks_producers_at(7) && !log.lacks_producers_at(8));
+    log.truncate_to(0, NOW).unwrap();
+    assert!(!log.lacks_producers_at(7));
 }
 
 #[test]
