@@ -172,6 +172,7 @@ impl Replica {
         let restored = remote.extend_back(&known, log.log_start());
         if restored != known {
             log.set_remote_epochs(restored.epochs());
+            log.save_log_start()?;
             let from = log.epochs().first().map_or(0, |first| first.start_offset);
             info!("restored the leader epochs of {self:?} from offset {from} on from its remote segments");
         }
