@@ -141,6 +141,7 @@ impl Log {
         }
         let bytes = snapshot::encode(producers.iter().map(|(id, entry)| (*id, entry)));
         dir.open_file(&path.join(Seal::restored(end).file_name()), OpenMode::Replace)?;
+        dir.sync_dir(&path)?;
         let file = snapshot_path(&path, base);
         dir.changed("write", &file, replace_file(&**dir.disk(), &file, &bytes)).map(|()| true)
     }
