@@ -100,9 +100,17 @@ impl Epochs {
         Ok(epochs)
     }
 
-    /// Creates the cache from entries that are known to match the file.
-    pub(crate) fn in_file(entries: Vec<EpochEntry>) -> Epochs {
-        Epochs { entries, ..Epochs::default() }
+    /// Creates the cache from entries that match the file before `end`, the log end offset. From there on the file may have
+    /// epochs without records, which must not claim the next ones.
+    pub(crate) fn in_file(entries: Vec<EpochEntry>, end: Offset) -> Epochs {
+        Epochs { entries, changed_from: end, ..Epochs::default() }
+    }
+
+    /// Makes a write due if the log, which ends at `end`, has grown beyond the part that is known to match the file.
+    pub(crate) fn cover(&mut self, end: Offset) {
+        if self.unwritten().is_none() && self.is_unwritten_before(end) {
+            self.version += 1;
+        }
     }
 
     /// The file's content.

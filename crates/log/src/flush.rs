@@ -103,6 +103,8 @@ pub struct Flushed {
     pub up_to: Offset,
     /// The rolled segments whose files are all durable.
     pub(crate) segments: SmallVec<[Offset; 2]>,
+    /// The last producer snapshot that is durable. A roll may have written another one at `up_to` since.
+    pub(crate) last_snapshot: Option<Offset>,
     /// The log's change counters when the work was created.
     pub(crate) epochs: Option<u32>,
     pub(crate) names: u32,

@@ -67,6 +67,8 @@ pub(crate) struct AbortedIndex {
     pending: Vec<AbortedTxn>,
     /// The sum of the entries' CRCs.
     checksum: u32,
+    /// Whether a power loss may bring back entries that this process or an earlier one has truncated.
+    may_be_truncated: bool,
 }
 
 impl AbortedIndex {
@@ -92,6 +94,11 @@ impl AbortedIndex {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.entries == 0 && self.pending.is_empty()
+    }
+
+    /// Whether a flush must sync the file.
+    pub(crate) fn needs_sync(&self) -> bool {
+        !self.is_empty() || self.may_be_truncated
     }
 
     pub(crate) fn checksum(&self) -> u32 {
@@ -137,9 +144,9 @@ impl AbortedIndex {
     /// Starts rebuilding the index. The old entries stay in the file until [`AbortedIndex::finish`], so that
     /// a power loss meanwhile cannot make aborted records visible.
     pub(crate) fn restart(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
-        let len = files.len(KIND)?.unwrap_or(0);
-        let stale = u32::try_from(len.div_ceil(SIZE)).unwrap_or(u32::MAX);
-        *self = AbortedIndex { stale, ..AbortedIndex::default() };
+        let len = files.len(KIND)?;
+        let stale = u32::try_from(len.unwrap_or(0).div_ceil(SIZE)).unwrap_or(u32::MAX);
+        *self = AbortedIndex { stale, may_be_truncated: len.is_some(), ..AbortedIndex::default() };
         Ok(())
     }
 
@@ -166,6 +173,7 @@ impl AbortedIndex {
         if keep < self.entries {
             files.truncate(KIND, u64::from(keep) * SIZE)?;
             self.entries = keep;
+            self.may_be_truncated = true;
         }
         Ok(())
     }

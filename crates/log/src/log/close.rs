@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_records::ids::Offset;
 use smallvec::SmallVec;
 
-use super::Log;
+use super::{Log, OpenOptions};
 use crate::dir::closed::{ClosedLog, ClosedSegment};
 use crate::error::Error;
 use crate::flush::{FlushFile, FlushWork, Flushed, Handle};
@@ -47,8 +47,24 @@ impl Log {
         self.recovery_point < active.base || (self.recovery_point == active.base && !previous.synced)
     }
 
+    /// Has the next flush sync what a killed process may have left unsynced, apart from the segments.
+    pub(super) fn inherit_unsynced(&mut self, options: &OpenOptions) {
+        self.dir_changes += 1;
+        self.flush_end = self.recovery_point;
+        for offset in &self.snapshots {
+            if *offset >= self.recovery_point && !self.unsynced_snapshots.contains(offset) {
+                self.unsynced_snapshots.push(*offset);
+            }
+        }
+        if options.recovery_point <= 0 {
+            self.new_dir = true;
+            self.topic_id_unsynced = self.topic_id.is_some();
+        }
+    }
+
     fn flush_work_to(&mut self, up_to: Offset, active: bool) -> Result<Option<FlushWork>, Error> {
         self.dir.check()?;
+        self.epochs.cover(self.end);
         let epochs = self.epochs.unwritten();
         let names = self.dir_changes != self.dir_changes_synced || self.topic_id_unsynced;
         let first = self.segment_at(self.recovery_point);
@@ -87,7 +103,7 @@ impl Log {
                 false => &FileKind::ALL,
             };
             for kind in kinds {
-                if *kind == FileKind::TxnIndex && segment.aborted.is_empty() {
+                if *kind == FileKind::TxnIndex && !segment.aborted.needs_sync() {
                     continue;
                 }
                 let handle = match segment.swapped {
@@ -106,6 +122,9 @@ impl Log {
         to_sync.extend(
             self.unsynced_snapshots.iter().map(|offset| (FlushFile::Snapshot(*offset), Handle::Closed)),
         );
+        if active {
+            self.flush_end = up_to;
+        }
         let location = self.location.get_or_insert_with(|| Arc::new(Some(self.path.clone()).into()));
         Ok(Some(FlushWork {
             location: location.clone(),
@@ -114,6 +133,12 @@ impl Log {
             flushed: Flushed {
                 up_to,
                 segments,
+                last_snapshot: self
+                    .unsynced_snapshots
+                    .iter()
+                    .copied()
+                    .filter(|offset| *offset <= up_to)
+                    .max(),
                 epochs,
                 names: self.dir_changes,
                 truncations: self.truncations,
@@ -136,7 +161,7 @@ impl Log {
         for segment in &mut self.segments {
             segment.synced |= flushed.segments.contains(&segment.base);
         }
-        self.unsynced_snapshots.retain(|offset| *offset > flushed.up_to);
+        self.unsynced_snapshots.retain(|offset| Some(*offset) > flushed.last_snapshot);
         if flushed.up_to > self.recovery_point {
             self.recovery_point = flushed.up_to;
             self.unflushed_since_ms = now_ms;
@@ -171,6 +196,7 @@ impl Log {
 
     /// Durably writes the leader epoch checkpoint if it is out of date.
     pub(super) fn write_epochs(&mut self) -> Result<(), Error> {
+        self.epochs.cover(self.end);
         if let Some(replacement) = self.epochs.replacement() {
             let disk = self.dir.disk();
             let written = replacement.write(&**disk, &self.path).and_then(|()| disk.sync_dir(&self.path));

@@ -59,12 +59,23 @@ pub(super) fn names(dir: &LogDir, path: &Path) -> Result<Names, Error> {
 pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Result<Names, Error> {
     let mut files = list(dir, path)?;
     if files.iter().any(|name| is_leftover(name)) {
+        // The segments of an interrupted truncation must not come back after the records that replace them.
+        dir.sync_dir(path)?;
         finish_truncations(dir, path, &files)?;
         finish_deletions(dir, path, &files, report)?;
         resolve_swaps(dir, path, &files, report)?;
         files = list(dir, path)?;
     }
-    Ok(classify(dir, path, &files))
+    let mut names = classify(dir, path, &files);
+    // The compaction of earlier releases left empty transaction indexes behind. They do not mean that a segment is missing.
+    let is_empty = |file: &Path| dir.disk().stat(file).is_ok_and(|it| it.is_some_and(|it| it.len == 0));
+    for (_, file) in
+        names.orphans.extract_if(.., |(_, it)| it.extension() == Some("txnindex".as_ref()) && is_empty(it))
+    {
+        dir.remove_file(&file)?;
+        report.repairs.push(Repair::OrphanIndex { file });
+    }
+    Ok(names)
 }
 
 fn classify(dir: &LogDir, path: &Path, files: &[String]) -> Names {

@@ -110,6 +110,8 @@ pub struct Log {
     dir_changes_synced: u32,
     /// Whether the partition's directory itself may not be durable.
     new_dir: bool,
+    /// The end of the last flush of the active segment, which may still be running. It leaves out two of the indexes.
+    flush_end: Offset,
     /// Snapshots written but not synced.
     unsynced_snapshots: Vec<Offset>,
     /// The boundary files on disk, in no order.

@@ -402,7 +402,8 @@ impl Log {
         if !options.clean || found != Some(stamp) || known.segments.is_empty() || !is_ascending {
             return Ok(None);
         }
-        let mut log = Log::empty(dir, path, known.topic_id, Epochs::in_file(known.epochs), options);
+        let mut log =
+            Log::empty(dir, path, known.topic_id, Epochs::in_file(known.epochs, known.end), options);
         log.segments.reserve_exact(known.segments.len());
         log.is_tiered = is_tiered;
         log.snapshots = known.snapshots;
@@ -465,6 +466,7 @@ impl Log {
             dir_changes: 0,
             dir_changes_synced: 0,
             new_dir: false,
+            flush_end: -1,
             unsynced_snapshots: Vec::new(),
             boundaries: Vec::new(),
             seals: Vec::new(),
@@ -536,9 +538,8 @@ impl Log {
             self.dir.sync_dir(&self.path)?;
             self.recovery_point = self.segments[0].base;
         }
-        if !options.clean && self.recovery_point < self.end {
-            // A killed process may have left names that are not durable.
-            self.dir_changes += 1;
+        if !options.clean {
+            self.inherit_unsynced(options);
         }
         if !options.clean && self.recovery_point.max(local_start) < self.end {
             self.unconfirmed = self.recovery_point.max(local_start);
@@ -577,6 +578,8 @@ impl Log {
         let to_delete = std::mem::take(&mut self.segments);
         self.delete_segments(to_delete, RemovalReason::BelowLogStart, options.now_ms)?;
         self.remove_snapshots(|_| true)?;
+        // Recovery would take an old snapshot for the producer state at the new segment.
+        self.dir.sync_dir(&self.path)?;
         self.epochs.clear();
         let segment = self.new_segment(self.start, options.now_ms)?;
         self.segments.push(segment);

@@ -102,10 +102,11 @@ impl Log {
         let recovered = self.recover_segment(at, None, options, report)?;
         // No flush would sync them.
         self.sync_indexes(at)?;
+        self.dir.sync_dir(&self.path)?;
         self.end_rebuild(at).map(|()| recovered)
     }
 
-    fn sync_indexes(&self, at: usize) -> Result<(), Error> {
+    pub(super) fn sync_indexes(&self, at: usize) -> Result<(), Error> {
         let segment = &self.segments[at];
         let files = segment.files(&self.dir, &self.path);
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex] {
@@ -113,7 +114,7 @@ impl Log {
                 self.dir.changed("sync", &files.path_of(kind), files.file(kind)?.sync())?;
             }
         }
-        self.dir.sync_dir(&self.path)
+        Ok(())
     }
 
     /// Whether the segment at index `at` continues the one before it, which ends at `end` and may not have been durable.

@@ -184,6 +184,7 @@ impl Log {
         }
         if count == self.segments.len() {
             // Do not complete the old segment's indexes: a deletion must not need free space.
+            self.sync_indexes_if_flushed()?;
             self.begin_segment(self.end, now_ms)?;
         }
         let start = self.segments[count].base;

@@ -67,9 +67,16 @@ impl Log {
         let Log { dir, path, segments, .. } = self;
         let active = segments.last_mut().expect("LOG-18: a log has a segment");
         active.finish(active.files(dir, path))?;
+        self.sync_indexes_if_flushed()?;
         self.update_seals()?;
         self.record_boundary(self.segments.len() - 1, base)?;
         self.begin_segment(base, now_ms)
+    }
+
+    /// Syncs the active segment's indexes if a roll would be at the recovery point. Recovery then trusts them as soon as the next
+    /// segment exists.
+    pub(super) fn sync_indexes_if_flushed(&self) -> Result<(), Error> {
+        if self.flush_end == self.end { self.sync_indexes(self.segments.len() - 1) } else { Ok(()) }
     }
 
     /// Returns to the segment at `previous_base` if the log was rolled beyond its end for a batch that could not be written.

@@ -393,7 +393,7 @@ impl Log {
         let mut count = self.segments[1..].partition_point(|next| next.base <= limit).min(count);
         // If the deletion is interrupted, any of these segments becomes the first.
         for at in 1..=count {
-            if self.has_durable_snapshot(at)? {
+            if self.sync_snapshot(self.segments[at].base)? {
                 continue;
             }
             let prefix = self.prefix(self.segments[at].base, now_ms)?;
@@ -411,10 +411,17 @@ impl Log {
         Ok(count)
     }
 
-    fn has_durable_snapshot(&self, segment: usize) -> Result<bool, Error> {
-        let base = self.segments[segment].base;
-        let is_synced =
-            self.snapshots.binary_search(&base).is_ok() && !self.unsynced_snapshots.contains(&base);
-        Ok(is_synced && valid_snapshot(&self.dir, &self.snapshot_path(base))?.is_some())
+    /// Makes the producer snapshot at `base` durable, which needs no disk space. Returns false if it is missing or damaged.
+    fn sync_snapshot(&mut self, base: Offset) -> Result<bool, Error> {
+        let path = self.snapshot_path(base);
+        if self.snapshots.binary_search(&base).is_err() || valid_snapshot(&self.dir, &path)?.is_none() {
+            return Ok(false);
+        }
+        if self.unsynced_snapshots.contains(&base) {
+            self.dir.changed("sync", &path, self.dir.open_file(&path, OpenMode::Write)?.sync())?;
+            self.dir.sync_dir(&self.path)?;
+            self.unsynced_snapshots.retain(|offset| *offset != base);
+        }
+        Ok(true)
     }
 }

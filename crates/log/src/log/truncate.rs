@@ -102,6 +102,8 @@ impl Log {
         let dir = self.dir.clone();
         let removed = self
             .delete_segments(to_delete, RemovalReason::Truncation, now_ms)
+            // Recovery would take an old snapshot for the producer state at the new segment.
+            .and_then(|()| self.remove_snapshots(|_| true))
             .and_then(|()| dir.with_descriptors(|| dir.sync_dir(&self.path)))
             // Otherwise a power loss could restore the epochs of deleted records.
             .and_then(|()| match dir.with_descriptors(|| self.write_epochs()) {
@@ -126,7 +128,6 @@ impl Log {
                 return Err(error);
             }
         }
-        self.remove_snapshots(|_| true).inspect_err(|error| self.prevent_retry(error))?;
         self.producers.clear(offset);
         self.start = offset;
         self.end = offset;

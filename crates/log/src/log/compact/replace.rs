@@ -101,8 +101,11 @@ impl Log {
         for old in &self.segments[replaced.clone()] {
             let files = self.files_with_suffix(old, "");
             self.dir.report_removal(&files.path_of(FileKind::Log), None, RemovalReason::Compaction);
-            for kind in files_of(old) {
-                if kind == FileKind::Log || held.len() < MAX_HELD_FILES {
+            // A truncation may have left an empty transaction index.
+            for kind in FileKind::ALL {
+                if kind == FileKind::Log
+                    || (held.len() < MAX_HELD_FILES && files_of(old).any(|it| it == kind))
+                {
                     held.extend(files.file(kind).ok());
                 }
                 files.close(kind);

@@ -236,3 +236,22 @@ fn summary_with_invalid_segments_is_ignored() {
         assert_eq!(opened.is_some(), is_known);
     }
 }
+
+#[test]
+fn a_saved_epoch_without_records_does_not_claim_those_that_follow_a_restart() {
+    let temp_dir = CountedDir::new();
+    let dir = temp_dir.dir();
+    let mut log = Log::create(&dir, &name("t"), None, &options()).unwrap();
+    fill(&mut log, 1, 1);
+    log.begin_epoch(5);
+    log.flush(NOW).unwrap();
+    stop(&dir, vec![log]);
+    drop(dir);
+    let dir = temp_dir.dir();
+    let mut log =
+        Log::open_closed(&dir, &name("t"), &options(), &dir.closed_logs().unwrap()).unwrap().unwrap();
+    log.append_as_follower(NOW, 6, &build(BatchBuilder::new(1).leader_epoch(0), 1, NOW)).unwrap();
+    stop(&dir, vec![log]);
+    let (log, _) = Log::open(&dir, &name("t"), &options()).unwrap();
+    assert_eq!(log.epochs(), [EpochEntry { epoch: 0, start_offset: 0 }]);
+}

@@ -218,3 +218,23 @@ fn a_damaged_batch_is_named_and_the_log_stays_as_it_is() {
     assert!(!bench.names().iter().any(|name| name.ends_with(".cleaned")));
     put(&mut log, &[("b", "1")]);
 }
+
+#[test]
+fn an_empty_transaction_index_is_not_taken_for_a_missing_segment() {
+    let index = "00000000000000000001.txnindex";
+    let (bench, mut log) = empty_log(config());
+    let large = "x".repeat(480);
+    for row in [("a", "1"), ("b", "1"), ("b", &*large)] {
+        put(&mut log, &[row]);
+        log.roll(NOW).unwrap();
+    }
+    bench.overwrite(index, b"");
+    compact(&mut log, NOW);
+    assert_eq!(bases(&log), [0, 2, 3]);
+    assert!(!bench.names().iter().any(|name| name == index));
+    let compacted = rows(&log);
+    log.close().unwrap();
+    // As an earlier release left it.
+    bench.overwrite(index, b"");
+    assert_eq!(rows(&bench.open(true, 3).0), compacted);
+}

@@ -1,4 +1,4 @@
-//! A flush that is still queued when its log is renamed, deleted or closed.
+//! A flush that is still queued when its log is rolled, renamed, deleted or closed.
 
 use super::*;
 use crate::FlushWork;
@@ -44,4 +44,21 @@ fn a_late_flush_does_not_replace_the_epochs_written_at_shutdown() {
     dir.mark_clean_shutdown(1).unwrap();
     work.run().unwrap();
     assert_eq!(bench.file(crate::epochs::FILE), b"0\n2\n3 0\n4 2\n");
+}
+
+#[test]
+fn a_snapshot_that_is_written_during_a_flush_is_synced_by_the_next_one() {
+    for is_killed in [false, true] {
+        let (bench, mut log) = filled_log(LogConfig::default(), 2, 1);
+        let work = log.flush_work().unwrap().unwrap();
+        log.roll(NOW).unwrap();
+        log.flushed(&work.run().unwrap(), NOW);
+        if is_killed {
+            drop(log);
+            log = bench.open(false, 2).0;
+        }
+        log.flush(NOW).unwrap();
+        let name = "00000000000000000002.snapshot";
+        assert_eq!(bench.disk.durable(&log.path().join(name), <[u8]>::to_vec), Some(bench.file(name)));
+    }
 }

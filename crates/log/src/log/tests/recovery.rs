@@ -358,3 +358,36 @@ fn a_failed_fsync_takes_the_directory_offline() {
     assert!(matches!(log.dir().check(), Err(Error::Offline { .. })), "after a failed fsync nothing is known");
     assert_eq!(log.recovery_point(), 10);
 }
+
+#[test]
+fn a_flush_after_a_kill_makes_the_name_of_a_new_segment_durable() {
+    for seed in 0..20 {
+        let (bench, mut log) = filled_log(LogConfig::default(), 2, 1);
+        log.flush(NOW).unwrap();
+        log.roll(NOW).unwrap();
+        drop(log);
+        let (mut log, _) = bench.open(false, 2);
+        fill(&mut log, 1, 1);
+        log.flush(NOW).unwrap();
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        assert_eq!(bench.open(false, 2).0.log_end(), 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_flush_after_a_kill_makes_a_new_partition_durable() {
+    for seed in 0..20 {
+        let (bench, id) = (Bench::new(LogConfig::default()), Some(uuid::Uuid::from_u128(9)));
+        drop(Log::create(&bench.dir(), &partition(), id, &bench.options(true)).unwrap());
+        let (mut log, _) = bench.open(false, 0);
+        fill(&mut log, 1, 1);
+        log.flush(NOW).unwrap();
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        let (log, _) = bench.open(false, 0);
+        assert_eq!((log.log_end(), log.topic_id()), (1, id), "seed {seed}");
+    }
+}

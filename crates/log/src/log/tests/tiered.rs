@@ -291,3 +291,13 @@ fn a_timestamp_in_the_future_does_not_keep_uploaded_segments() {
     assert_eq!(log.apply_local_retention(30, 10, -1, written + 10).unwrap(), 0);
     assert_eq!(log.apply_local_retention(30, 10, -1, written + 11).unwrap(), 3);
 }
+
+#[test]
+fn uploaded_segments_are_deleted_on_a_full_disk_after_a_kill() {
+    let bench = bench();
+    filled(&bench).flush(NOW).unwrap();
+    let (mut log, _) = bench.open(false, 10);
+    log.set_tiered(true);
+    bench.disk.set_free_space(Some(0));
+    assert_eq!(log.delete_uploaded(1, END, NOW).unwrap(), 1);
+}

@@ -211,3 +211,84 @@ fn a_saved_log_start_at_the_first_segment_survives_a_power_loss_and_a_lost_check
         assert_eq!(log.log_start(), 6, "seed {seed}");
     }
 }
+
+#[test]
+fn a_truncated_abort_does_not_come_back_to_hide_committed_records() {
+    for (seed, is_killed) in (0..40).map(|seed| (seed, seed % 2 == 1)) {
+        let (bench, mut log) = filled_log(LogConfig::default(), 1, 1);
+        append(&mut log, &transactional(7, 0, 0, 2)).unwrap();
+        end_transaction(&mut log, 7, false);
+        log.flush(NOW).unwrap();
+        log.truncate_to(1, NOW).unwrap();
+        if is_killed {
+            drop(log);
+            log = bench.open(false, 0).0;
+        }
+        append(&mut log, &transactional(7, 0, 0, 2)).unwrap();
+        end_transaction(&mut log, 7, true);
+        log.roll(NOW).unwrap();
+        let recovery_point = log.flush(NOW).unwrap();
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        let (log, _) = bench.open(false, recovery_point);
+        assert_eq!((log.log_end(), log.aborted_transactions(0, 4).unwrap()), (4, vec![]), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_segment_that_is_rolled_at_the_recovery_point_does_not_get_truncated_index_entries_back() {
+    for (seed, is_killed) in (0..80).map(|seed| (seed, seed % 2 == 1)) {
+        let config = LogConfig { index_interval_bytes: 1, ..LogConfig::default() };
+        let (bench, mut log) = filled_log(config, 10, 1);
+        log.roll(NOW).unwrap();
+        log.flush(NOW).unwrap();
+        log.truncate_to(1, NOW).unwrap();
+        if is_killed {
+            drop(log);
+            log = bench.open(false, 0).0;
+        }
+        fill(&mut log, 5, 5);
+        let (recovery_point, written) = (log.flush(NOW).unwrap(), records(&log, 0));
+        log.roll(NOW).unwrap();
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        let (log, _) = bench.open(false, recovery_point);
+        for from in 0..written.len() {
+            assert_eq!(records(&log, from as i64), written[from..], "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_log_that_restarts_at_a_later_offset_does_not_get_an_old_transaction_back() {
+    for seed in 0..40 {
+        let (bench, mut log) = empty_log(LogConfig::default());
+        append(&mut log, &transactional(7, 0, 0, 2)).unwrap();
+        log.close().unwrap();
+        bench.dir().mark_clean_shutdown(1).unwrap();
+        bench.open(true, 2).0.truncate_fully(10, NOW).unwrap();
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        assert_eq!(bench.open(false, 0).0.producers().count(), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_segments_of_an_interrupted_truncation_do_not_come_back_after_newer_records() {
+    for (seed, failing) in (0..200).map(|seed| (seed, seed % 10 + 1)) {
+        let (bench, mut log) = filled_log(four_batch_segments(), 5, 5);
+        log.flush(NOW).unwrap();
+        bench.disk.fail_at(bench.disk.calls() + failing, Fault::Error(std::io::ErrorKind::Other));
+        drop((log.truncate_to(15, NOW), log));
+        bench.disk.clear_faults();
+        let (mut log, _) = bench.open(false, 0);
+        log.truncate_to(15, NOW).unwrap();
+        log.append_as_follower(NOW, 2, &build(BatchBuilder::new(15).leader_epoch(2), 5, NOW)).unwrap();
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        assert!(bench.open(false, 0).0.log_end() <= 20, "seed {seed}");
+    }
+}
