@@ -133,7 +133,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         // A snapshot beyond the log end means that the node stopped between installing it and truncating the
         // log.
         if let Some(latest) = snapshots.latest()
-            && (latest.epoch, latest.end_offset) > (log.last_epoch(), log.end())
+            && (latest.epoch > log.last_epoch() || latest.end_offset > log.end())
             && latest != SnapshotId::BOOTSTRAP
         {
             log.restart_at(latest.end_offset, now.wall)?;

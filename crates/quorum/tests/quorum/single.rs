@@ -167,6 +167,29 @@ fn a_snapshot_replaces_history() {
 }
 
 #[test]
+fn an_installed_snapshot_replaces_a_shorter_log_with_a_later_epoch() {
+    let [leader, follower] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let node = Node::start(leader.path(), fixed(1, &[1]));
+    let id = SnapshotId { epoch: 1, end_offset: node.propose(&["a"; 9]).last_offset + 1 };
+    let mut writer = node.handle.begin_snapshot(id, 0, 0).expect("committed");
+    writer.append(Bytes::from_static(b"all")).expect("appended");
+    node.handle.finish_snapshot(writer).expect("written");
+    node.stop();
+    for _ in 0..2 {
+        Node::start(follower.path(), fixed(1, &[1])).stop();
+    }
+    // The follower stopped between the download and the truncation of its log.
+    let file =
+        format!("{}/{:020}-{:010}.checkpoint", ottla_quorum::METADATA_DIRECTORY, id.end_offset, id.epoch);
+    std::fs::copy(leader.path().join(&file), follower.path().join(&file)).expect("copied");
+
+    let node = Node::start(follower.path(), fixed(1, &[1]));
+    assert!(node.propose(&["b"]).base_offset >= id.end_offset);
+    assert_eq!(node.texts(), ["all", "b"]);
+    node.stop();
+}
+
+#[test]
 fn a_snapshot_begins_in_the_turn_of_the_next_proposal() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(directory.path(), fixed(1, &[1]));
