@@ -261,10 +261,11 @@ impl Partition {
             return Ok(Some(copy));
         };
         copy.follow_log_start(source.log_start());
-        to.adopt_future_log(&relocation.name, &mut copy)?;
+        to.adopt_future_log(&relocation.name, &mut copy, || {
+            self.dir.store(relocation.to, Ordering::Release)
+        })?;
         let previous = state.replica.replace_log(copy);
         let from = std::mem::replace(&mut state.dir, to.clone());
-        self.dir.store(relocation.to, Ordering::Release);
         self.io.store(to.io().clone());
         self.summary.lock().relocation = None;
         let delay_ms = state.replica.config().file_delete_delay_ms;

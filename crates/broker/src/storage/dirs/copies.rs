@@ -9,7 +9,7 @@ use ottla_log::{
     CheckpointEntry, CheckpointKind, DirKind, Error, Log, LogConfig, LogDir, OpenOptions, PartitionDir,
     RemovalReason,
 };
-use ottla_replica::Checkpoints;
+use ottla_replica::{CheckpointFiles, Checkpoints};
 use tracing::warn;
 use uuid::Uuid;
 
@@ -118,13 +118,24 @@ impl Dir {
 
     /// Renames a caught-up future log to its partition's name. It is flushed and checkpointed first;
     /// otherwise recovery would mistake compaction gaps for lost records.
-    pub(crate) fn adopt_future_log(&self, name: &PartitionDir, copy: &mut Log) -> Result<(), Error> {
+    ///
+    /// `assign` makes the partition one of this directory's. Until then the periodic checkpoints wait, because they would omit it.
+    pub(crate) fn adopt_future_log(
+        &self,
+        name: &PartitionDir,
+        copy: &mut Log,
+        assign: impl FnOnce(),
+    ) -> Result<(), Error> {
         copy.flush(wall_ms())?;
         let checkpointed = Checkpoints::of(copy);
         let current = name.with_kind(DirKind::Current);
-        if let Err(error) =
-            self.write_checkpoints_for(&current, &checkpointed).and_then(|()| copy.rename(&current))
-        {
+        let mut files = self.checkpoints.lock();
+        let adopted = self
+            .write_checkpoints_for(&mut files, &current, &checkpointed)
+            .and_then(|()| copy.rename(&current))
+            .map(|()| assign());
+        drop(files);
+        if let Err(error) = adopted {
             // The partition is not here after all, so a later log with its name must not inherit the
             // checkpoints.
             let _ = self.reset_checkpoints(&[(&name.topic, name.partition)]);
@@ -135,9 +146,13 @@ impl Dir {
     }
 
     /// Checkpoints a partition's log start offset and recovery point, replacing any stale entries.
-    fn write_checkpoints_for(&self, name: &PartitionDir, checkpointed: &Checkpoints) -> Result<(), Error> {
+    fn write_checkpoints_for(
+        &self,
+        files: &mut CheckpointFiles,
+        name: &PartitionDir,
+        checkpointed: &Checkpoints,
+    ) -> Result<(), Error> {
         let (topic, partition) = (name.topic.as_str(), name.partition);
-        let mut files = self.checkpoints.lock();
         // This counts as a truncation, so a concurrent writer with older offsets will not overwrite the file.
         files.lower(topic, partition, checkpointed.recovery_point, 0)?;
         for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart] {
