@@ -111,6 +111,7 @@ impl CommitLogOptions {
         let (log, report) = match &partition {
             Some(partition) => Log::open(&dir, partition, &options)?,
             None => {
+                dir.changed("sync", dir.path(), crate::fs::sync_ancestors(&**dir.disk(), dir.path()))?;
                 (Log::create(&dir, &PartitionDir::current(NAME, 0), None, &options)?, LoadReport::default())
             }
         };

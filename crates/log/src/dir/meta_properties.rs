@@ -72,8 +72,9 @@ impl MetaProperties {
         }
     }
 
-    /// Atomically and durably replaces the file in `dir`.
+    /// Atomically and durably replaces the file in `dir`, which may have just been created.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        crate::fs::sync_ancestors(disk, dir)?;
         replace_file(disk, &dir.join(FILE), self.encode().as_bytes())
     }
 

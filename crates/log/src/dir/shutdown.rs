@@ -32,8 +32,9 @@ pub(super) fn write(disk: &dyn Disk, dir: &Path, path: &Path, broker_epoch: i64)
 
 pub(super) fn remove(disk: &dyn Disk, dir: &Path, path: &Path) -> io::Result<()> {
     match disk.remove(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result.and_then(|()| disk.sync_dir(dir)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        // A killed process may have removed the marker, or replaced a checkpoint, without this sync.
+        _ => disk.sync_dir(dir),
     }
 }
 

@@ -177,6 +177,22 @@ pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u
     Ok(Some(bytes))
 }
 
+/// Makes the names of `dir` and its ancestors durable. Skips the directories that are unreadable or on a read-only file system.
+pub(crate) fn sync_ancestors(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    for parent in dir.ancestors().skip(1) {
+        match disk.sync_dir(if parent.as_os_str().is_empty() { Path::new(".") } else { parent }) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported
+                ) => {}
+            synced => synced?,
+        }
+    }
+    Ok(())
+}
+
 /// Atomically and durably replaces a file: writes `<name>.tmp`, syncs it, renames it and syncs the directory.
 pub(crate) fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_file_unsynced_name(disk, path, bytes)?;

@@ -498,6 +498,9 @@ impl Log {
             }
             Some(end) => self.restart_at_log_start(end, options, report)?,
             None => {
+                // An interrupted restart of the log leaves the snapshots of its deleted segments.
+                let start = self.start;
+                self.remove_snapshots(|offset| offset < start)?;
                 let segment = self.new_segment(self.start, options.now_ms)?;
                 self.segments.push(segment);
                 self.end = self.start;

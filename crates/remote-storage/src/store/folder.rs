@@ -255,10 +255,27 @@ fn create(path: &Path) -> io::Result<File> {
     file.ok_or_else(|| io::Error::other("its folder was removed concurrently"))
 }
 
+/// Durably creates a folder and its ancestors. Each gets an entry only after its own name is synced, so an empty one is synced
+/// again: its creator may have been killed, or may still be running.
 pub(crate) fn create_dirs(folder: &Path) -> io::Result<()> {
-    let missing: Vec<_> = folder.ancestors().take_while(|folder| !folder.is_dir()).collect();
-    fs::create_dir_all(folder)?;
-    missing.into_iter().try_for_each(sync_parent)
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    if folder.as_os_str().is_empty() || fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
+    {
+        return Ok(());
+    }
+    if !folder.is_dir() {
+        folder.parent().filter(|parent| !parent.is_file()).map_or(Ok(()), create_dirs)?;
+        return fs::create_dir_all(folder).and_then(|()| sync_parent(folder));
+    }
+    match sync_parent(folder) {
+        // The parent of a mount point may be unreadable or read-only.
+        Err(error)
+            if matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported) =>
+        {
+            Ok(())
+        }
+        synced => synced,
+    }
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {

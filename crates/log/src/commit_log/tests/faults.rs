@@ -166,3 +166,28 @@ fn retained_record_is_unchanged_by_later_reads() {
         assert!(kept.iter().all(|record| record.value().unwrap() == value(record.offset).as_bytes()));
     }
 }
+
+#[test]
+fn flushed_records_in_a_new_directory_survive_a_power_loss() {
+    for seed in 0..20 {
+        let (disk, options) = (SimDisk::new(), CommitLogOptions::default());
+        disk.create_dir(Path::new(DIR)).unwrap();
+        let log = open(&disk, &options).unwrap();
+        log.append("a").unwrap();
+        log.flush().unwrap();
+        disk.power_off();
+        drop(log);
+        disk.power_on(seed);
+        assert_eq!(values(&open(&disk, &options).unwrap(), 0), ["a"], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_shutdown_marker_that_a_killed_process_removed_does_not_come_back() {
+    let (disk, options) = (disk(), CommitLogOptions::default());
+    open(&disk, &options).unwrap().close().unwrap();
+    let marker = Path::new(DIR).join(".kafka_cleanshutdown");
+    disk.remove(&marker).unwrap();
+    let _log = open(&disk, &options).unwrap();
+    assert_eq!(disk.durable(&marker, <[u8]>::len), None);
+}

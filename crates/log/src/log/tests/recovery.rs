@@ -391,3 +391,15 @@ fn a_flush_after_a_kill_makes_a_new_partition_durable() {
         assert_eq!((log.log_end(), log.topic_id()), (1, id), "seed {seed}");
     }
 }
+
+#[test]
+fn a_log_without_segments_ignores_the_snapshots_before_its_start() {
+    let (bench, mut log) = empty_log(LogConfig::default());
+    append(&mut log, &transactional(7, 0, 0, 2)).unwrap();
+    log.close().unwrap();
+    for kind in ["log", "index", "timeindex"] {
+        bench.remove(&format!("00000000000000000000.{kind}"));
+    }
+    let (log, _) = bench.open_with(&OpenOptions { log_start: 10, ..bench.options(false) }).unwrap();
+    assert_eq!((log.log_end(), log.producers().count()), (10, 0));
+}
