@@ -183,10 +183,19 @@ pub enum Verdict {
     WrongState,
     /// The log cannot be brought to the offset: it ends before it, or records after it were compacted or uploaded.
     Unreachable,
+    /// `Truncate` or `Finish` has removed records in the reported leader epoch, and must be repeated in a later one. Until then, a
+    /// late Fetch response can bring them back to a follower, and a late Fetch request can hide that it still has them.
+    NeedsEpoch,
 }
 
-const VERDICTS: [Verdict; 5] =
-    [Verdict::Done, Verdict::Unsettled, Verdict::Mismatch, Verdict::WrongState, Verdict::Unreachable];
+const VERDICTS: [Verdict; 6] = [
+    Verdict::Done,
+    Verdict::Unsettled,
+    Verdict::Mismatch,
+    Verdict::WrongState,
+    Verdict::Unreachable,
+    Verdict::NeedsEpoch,
+];
 
 /// A replica's state after a command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

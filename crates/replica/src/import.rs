@@ -117,7 +117,8 @@ fn survey(log: &Log, pieces: &[bytes::Bytes]) -> Outcome<Option<Survey>> {
 
 impl Replica {
     /// Runs a command, and the flush that it needs. It never waits for other replicas: after `Append`, wait with
-    /// [`Replica::acked`], and repeat `Truncate` and `Finish` until they are settled. The caller checks the topic ID.
+    /// [`Replica::acked`], and repeat `Truncate` and `Finish` until they are settled. The caller checks the topic ID, and raises
+    /// the leader epoch after [`Verdict::NeedsEpoch`].
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS and KAFKA_STORAGE_ERROR are retriable. CORRUPT_MESSAGE and INVALID_RECORD
@@ -296,9 +297,7 @@ impl Replica {
                 self.truncate_log(end, host)?;
             }
         }
-        let is_settled =
-            self.leader().is_some_and(|it| it.has_replicated_to_all()) && !self.has_unflushed_change();
-        Ok(if is_settled { Verdict::Done } else { Verdict::Unsettled })
+        Ok(self.verdict(self.leader().is_some_and(|it| it.has_replicated_to_all())))
     }
 
     fn finish(
@@ -322,12 +321,22 @@ impl Replica {
         if self.open_log()?.log_end() == point.end_offset {
             self.import.is_changed |= self.close_end_gap(host)?;
         }
-        let is_settled = self
+        let is_replicated = self
             .leader()
             .is_some_and(|it| it.has_replicated_to_isr() || mutant::is("release-ignores-followers"))
-            && self.deletion_progress(point.log_start).is_ok_and(|durable| durable >= point.log_start)
-            && !self.has_unflushed_change();
-        Ok(if is_settled { Verdict::Done } else { Verdict::Unsettled })
+            && self.deletion_progress(point.log_start).is_ok_and(|durable| durable >= point.log_start);
+        Ok(self.verdict(is_replicated))
+    }
+
+    /// Returns the verdict of a `Truncate` or `Finish` that the leader has applied to its own log.
+    fn verdict(&self, is_replicated: bool) -> Verdict {
+        if !is_replicated || self.has_unflushed_change() {
+            Verdict::Unsettled
+        } else if self.leader().is_some_and(|it| it.has_truncated()) {
+            Verdict::NeedsEpoch
+        } else {
+            Verdict::Done
+        }
     }
 
     /// Makes the copied batches end at the point. Returns false, and changes nothing, if that is impossible.

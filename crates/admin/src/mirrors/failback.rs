@@ -476,8 +476,7 @@ impl Failback {
                     .await?;
             }
         }
-        let state =
-            |name: &str, phase| Some(ImportState::new(phase, &self.owner, self.primary_topics[name].id));
+        let state = |name: &str, phase| Some(self.state(name, phase));
         for (name, topic) in topics {
             let change = TopicChange::new(topic.id, topic.state.clone(), state(name, Phase::Truncating));
             self.destination.change_topic(name, &change).await?;
@@ -587,7 +586,7 @@ impl Failback {
         what: &str,
         is_done: fn(&Report) -> bool,
     ) -> Result<()> {
-        let until = Instant::now() + STEP_TIMEOUT;
+        let (mut until, mut raised) = (Instant::now() + STEP_TIMEOUT, BTreeMap::new());
         loop {
             let reports = self.destination.ask_leaders(requests.clone()).await?;
             requests.retain(|(id, _)| !reports.get(id).is_some_and(is_done));
@@ -601,8 +600,45 @@ impl Failback {
                     "{id} has not {what}\n    next: start all of its replicas, and run the command again"
                 )));
             }
+            // This time grows with the number of topics, and is not spent waiting for the replicas.
+            let began = Instant::now();
+            self.raise_epochs(&requests, &reports, &mut raised).await?;
+            until += began.elapsed();
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Gives a new leader epoch to each partition whose truncation needs one in order to settle. `raised` has the epochs
+    /// of earlier calls, which a leader may not know yet.
+    async fn raise_epochs(
+        &self,
+        requests: &[(PartitionId, Request)],
+        reports: &Reports,
+        raised: &mut BTreeMap<PartitionId, i32>,
+    ) -> Result<()> {
+        let mut wanted: BTreeMap<(&str, Uuid), Vec<(i32, i32)>> = BTreeMap::new();
+        for (id, request) in requests {
+            if let Some(report) = reports.get(id).filter(|it| it.verdict == Verdict::NeedsEpoch) {
+                let epoch = report.leader_epoch.saturating_add(1);
+                if raised.insert(id.clone(), epoch) != Some(epoch) {
+                    wanted.entry((&id.topic, request.topic_id)).or_default().push((id.index, epoch));
+                }
+            }
+        }
+        for ((name, id), epochs) in wanted {
+            let state = Some(self.state(name, Phase::Truncating));
+            let mut change = TopicChange::new(id, state.clone(), state);
+            for epochs in epochs.chunks(TopicChange::MAX_EPOCHS) {
+                change.min_epochs = epochs.to_vec();
+                self.destination.change_topic(name, &change).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the import state that the reverse mirror's topic has in this phase.
+    fn state(&self, name: &str, phase: Phase) -> ImportState {
+        ImportState::new(phase, &self.owner, self.primary_topics[name].id)
     }
 
     /// Waits until the old source shows the reverse mirror, and its topic has a leader.

@@ -102,7 +102,7 @@ struct Topic {
     turn: Turn,
     /// The change in flight.
     sent: Option<TopicChange>,
-    /// The leader epochs that queued batches need.
+    /// The leader epochs that queued batches or truncated logs need.
     wanted_epochs: BTreeMap<i32, LeaderEpoch>,
     /// Whether the controller must confirm `state`. Another importer, or its late request, may have changed it.
     is_doubted: bool,
@@ -289,15 +289,10 @@ impl Importer {
     fn next_change(&mut self, name: &str) -> Option<TopicChange> {
         let topic = self.topics.get_mut(name)?;
         let mut change = TopicChange::new(topic.id, Some(topic.state.clone()), Some(topic.state.clone()));
-        let is_needed = match &self.release {
-            Some(release) => release.change(name, &mut change, self.next_producer_id).is_some(),
-            None => {
-                let wanted = topic.wanted_epochs.iter().map(|(index, epoch)| (*index, *epoch));
-                change.min_epochs = wanted.take(TopicChange::MAX_EPOCHS).collect();
-                !change.min_epochs.is_empty()
-            }
-        };
-        if !std::mem::take(&mut topic.is_doubted) && !is_needed {
+        let wanted = topic.wanted_epochs.iter().map(|(index, epoch)| (*index, *epoch));
+        change.min_epochs = wanted.take(TopicChange::MAX_EPOCHS).collect();
+        let step = self.release.as_ref().and_then(|it| it.change(name, &mut change, self.next_producer_id));
+        if !std::mem::take(&mut topic.is_doubted) && step.is_none() && change.min_epochs.is_empty() {
             return None;
         }
         topic.turn.is_in_flight = true;

@@ -78,7 +78,7 @@ impl Release {
     }
 
     pub(super) fn changed(&mut self, name: &str, change: &TopicChange) {
-        if change.from != change.to || self.step == Step::Finish {
+        if change.from != change.to || (self.step == Step::Finish && change.epoch_step > 0) {
             self.topics.remove(name);
         }
     }
@@ -126,6 +126,7 @@ impl Importer {
         let topics = self.topics.iter().filter(|(_, topic)| needs_change(topic.state.phase));
         release.topics = topics.map(|(name, _)| name.clone()).collect();
         release.step = step;
+        self.topics.values_mut().for_each(|topic| topic.wanted_epochs.clear());
         self.due_topics.extend(release.topics.iter().cloned());
         if step == Step::Finish {
             release.partitions = self.partitions.keys().map(|id| (id.clone(), None)).collect();
@@ -159,6 +160,13 @@ impl Importer {
         pass_producer_id(&mut self.next_producer_id, report.next_producer_id.saturating_sub(1));
         match report.verdict {
             Verdict::Done => _ = release.partitions.remove(id),
+            Verdict::NeedsEpoch => {
+                release.partitions.entry(id.clone()).and_modify(|since_ms| *since_ms = None);
+                let Some(topic) = self.topics.get_mut(&id.topic) else { return };
+                topic.wanted_epochs.insert(id.index, report.leader_epoch.saturating_add(1));
+                self.due_topics.insert(id.topic.clone());
+                self.obstacle = Some(format!("waiting for a new leader epoch of {id}"));
+            }
             Verdict::Unreachable => {
                 let end = release.point.partition(&id.topic, id.index).map_or(0, |point| point.end_offset);
                 let (log_end, lowest) = (report.end_offset, report.min_truncation);

@@ -21,7 +21,7 @@ use crate::image::config::{ConfigMap, ConfigResource, TOPIC};
 
 /// The highest leader epoch that a change may produce. The rest is left for elections.
 const MAX_EPOCH: LeaderEpoch = LeaderEpoch::MAX - (1 << 20);
-/// The highest leader epoch that a change may name, so that the topic can still be released.
+/// The highest leader epoch that a change may name, so that the topic can still be released. A release may name the next one.
 const MAX_NAMED_EPOCH: LeaderEpoch = MAX_EPOCH - (1 << 20);
 /// The allocator is raised no further, so that one batch with an invented producer ID cannot exhaust it.
 const MAX_PRODUCER_ID: ProducerId = 1 << 53;
@@ -146,10 +146,10 @@ impl View<'_> {
         let overflow = |index: i32| invalid(format!("The leader epoch of {name}-{index} would overflow."));
         let mut lowest = BTreeMap::new();
         for &(index, epoch) in &change.min_epochs {
-            if topic.partition(index).is_none() {
+            let Some(partition) = topic.partition(index) else {
                 return Err(invalid(format!("Topic {name} has no partition {index}.")));
-            }
-            if epoch > MAX_NAMED_EPOCH {
+            };
+            if epoch > MAX_NAMED_EPOCH.max(partition.leader_epoch.saturating_add(1)) {
                 return Err(overflow(index));
             }
             let lowest = lowest.entry(index).or_insert(epoch);

@@ -241,6 +241,17 @@ fn raising_an_epoch_keeps_the_rest_of_the_partition_and_reaches_its_replicas() {
 }
 
 #[test]
+fn a_release_can_name_the_next_leader_epoch_near_the_limit() {
+    let highest = i32::MAX - (1 << 21);
+    let mut cluster = in_phase(Some(Releasing));
+    let mut raise = change(&cluster, "t", Some(Releasing), Some(Releasing), 0);
+    for (epoch, expected) in [(highest, OK), (highest + 2, ErrorCode::InvalidRequest), (highest + 1, OK)] {
+        raise.min_epochs = vec![(0, epoch)];
+        assert_eq!(apply(&mut cluster, "t", &raise).0, expected);
+    }
+}
+
+#[test]
 fn a_malformed_or_overflowing_change_has_no_effect() {
     let mut cluster = in_phase(Some(Copying));
     let valid = change(&cluster, "t", Some(Copying), Some(Releasing), EPOCH_JUMP);

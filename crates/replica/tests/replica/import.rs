@@ -1,5 +1,6 @@
 //! The partition commands of a restore or a mirror.
 
+mod late_fetch;
 mod missed_release;
 
 use std::sync::Arc;
@@ -71,6 +72,17 @@ impl Cluster {
         let mut point = PartitionPoint::new(log_start, end_offset);
         point.commits = commits.to_vec();
         self.run(Command::Finish(point)).expect("a report").verdict
+    }
+
+    /// Finishes a replicated log as an importer does, in a new leader epoch if the leader asks for one.
+    fn settle(&mut self, log_start: i64, end_offset: i64, commits: &[i64]) {
+        if self.finish(log_start, end_offset, commits) == Verdict::NeedsEpoch {
+            let leader_epoch = self.run(Command::Inspect).expect("a report").leader_epoch;
+            self.enter(Some(Phase::Releasing), self.leader, leader_epoch + 1);
+            assert_eq!(self.finish(log_start, end_offset, commits), Verdict::Unsettled, "nobody has fetched");
+            self.sync_all();
+        }
+        assert_eq!(self.finish(log_start, end_offset, commits), Verdict::Done);
     }
 
     /// Lets one follower send enough requests to catch up.
@@ -412,7 +424,7 @@ fn assert_released_at_six(cluster: &mut Cluster) {
         assert_eq!(aborted.iter().map(|it| it.producer_id).collect::<Vec<_>>(), [2]);
         assert_eq!(log.last_stable_offset(), 8);
     }
-    assert_eq!(cluster.finish(1, 6, &[1]), Verdict::Done);
+    cluster.settle(1, 6, &[1]);
 }
 
 #[test]
@@ -452,7 +464,7 @@ fn a_followers_offset_from_before_the_truncation_does_not_settle_it() {
     two.fetch(one).and_then(|()| three.fetch(one)).expect("fetched");
     assert_eq!(cluster.finish(0, 2, &[]), Verdict::Unsettled);
     assert_eq!(cluster.sync_all(), (0, 2));
-    assert_eq!(cluster.finish(0, 2, &[]), Verdict::Done);
+    cluster.settle(0, 2, &[]);
 }
 
 #[test]
@@ -476,7 +488,7 @@ fn empty_points_and_points_in_gaps_keep_their_offsets() {
         cluster.enter(Some(Phase::Releasing), 0, RELEASING);
         assert_eq!(cluster.finish(point.0, point.1, &[]), Verdict::Unsettled);
         assert_eq!(cluster.sync_all(), expected);
-        assert_eq!(cluster.finish(point.0, point.1, &[]), Verdict::Done);
+        cluster.settle(point.0, point.1, &[]);
         assert_eq!(cluster.sync_all(), expected);
     }
 }
@@ -487,12 +499,12 @@ fn a_producer_with_a_copied_id_is_not_taken_for_a_duplicate() {
         let mut cluster = releasing();
         cluster.finish(1, 6, &[1]);
         assert_released_at_six(&mut cluster);
-        cluster.enter(None, leader, RELEASING + EPOCH_JUMP);
+        cluster.enter(None, leader, RELEASING + EPOCH_JUMP + 1);
         assert_eq!(cluster.leader().replica.producers().expect("open").len(), 0);
         let batch = of_producer(0, 3, false);
         assert_eq!(cluster.produce(&batch).expect("appended").base_offset, 8);
         cluster.sync_all();
-        cluster.enter(None, (leader + 1) % 3, RELEASING + EPOCH_JUMP + 1);
+        cluster.enter(None, (leader + 1) % 3, RELEASING + EPOCH_JUMP + 2);
         assert_eq!(cluster.produce(&batch).expect("a retry").base_offset, 8);
         assert_eq!(cluster.finish(1, 6, &[1]), Verdict::WrongState);
     }
@@ -531,6 +543,10 @@ fn truncate_waits_for_replicas_outside_the_isr_and_copying_continues() {
         |cluster: &mut Cluster| cluster.run(Command::Truncate { end_offset: 2 }).expect("a report").verdict;
     assert_eq!(truncate(&mut cluster), Verdict::Unsettled);
     cluster.sync(1);
+    assert_eq!(truncate(&mut cluster), Verdict::Unsettled);
+    assert_eq!(cluster.sync_all(), (0, 2));
+    assert_eq!(truncate(&mut cluster), Verdict::NeedsEpoch);
+    cluster.enter(Some(Phase::Truncating), 0, COPYING + 3);
     assert_eq!(truncate(&mut cluster), Verdict::Unsettled);
     assert_eq!(cluster.sync_all(), (0, 2));
     assert_eq!(truncate(&mut cluster), Verdict::Done);
@@ -594,6 +610,6 @@ fn old_message_formats_may_precede_the_first_leader_epoch() {
     cluster.enter(Some(Phase::Releasing), 2, RELEASING + 1);
     assert_eq!(cluster.finish(7, 8, &[]), Verdict::Unsettled);
     assert_eq!(cluster.sync_all(), (7, 8));
-    assert_eq!(cluster.finish(7, 8, &[]), Verdict::Done);
+    cluster.settle(7, 8, &[]);
     assert!(cluster.members.iter().all(|member| stored(member) == [message(7)]));
 }

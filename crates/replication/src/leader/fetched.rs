@@ -63,6 +63,7 @@ impl Leader {
     /// Records that an import has truncated or restarted the log. The high watermark may fall, and the followers' offsets are
     /// unknown until they fetch again.
     pub fn log_replaced(&mut self, log: LogEnds, brokers: &impl Brokers, now_ms: i64) -> Progress {
+        self.has_truncated |= log.end < self.log_end && !self.remotes.is_empty();
         invariants::watermark_is_inside(log.start, log.high_watermark, log.end);
         (self.log_start, self.log_end, self.high_watermark) = (log.start, log.end, log.high_watermark);
         self.epoch_start = self.epoch_start.min(log.end);
@@ -73,6 +74,12 @@ impl Leader {
         let mut progress = Progress::default();
         self.advance_watermark(brokers, now_ms, &mut progress);
         progress
+    }
+
+    /// Returns whether the log has lost records in this leader epoch that a follower may have fetched. The followers' offsets then
+    /// prove nothing, because a request or response from before the truncation may arrive after it. The next epoch discards them.
+    pub fn has_truncated(&self) -> bool {
+        self.has_truncated
     }
 
     /// Returns whether the whole log is committed, and every replica that could be elected has exactly this log.

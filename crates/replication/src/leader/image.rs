@@ -37,11 +37,12 @@ impl Leader {
         if new.leader_epoch > self.leader_epoch {
             // Another broker may have led in a skipped epoch, and the followers may have truncated their logs to match it.
             let has_skipped = new.leader_epoch - self.leader_epoch > 1;
+            let has_truncated = std::mem::take(&mut self.has_truncated);
             self.leader_epoch = new.leader_epoch;
             self.epoch_start = self.log_end;
             for remote in &mut self.remotes {
                 let in_sync = self.isr.contains(&remote.id);
-                match has_skipped {
+                match has_skipped || has_truncated {
                     true => *remote = Remote::new(remote.id, in_sync, now_ms),
                     false => remote.begin_epoch(in_sync, self.log_end, now_ms),
                 }

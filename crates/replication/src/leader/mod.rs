@@ -79,6 +79,8 @@ pub struct Leader {
     high_watermark: Offset,
     /// See [`Leader::limit_watermark`].
     watermark_limit: Offset,
+    /// See [`Leader::has_truncated`].
+    has_truncated: bool,
     remotes: Vec<Remote>,
     pending: Option<Pending>,
     proposals: u64,
@@ -122,6 +124,7 @@ impl Leader {
             log_end: log.end,
             high_watermark,
             watermark_limit: Offset::MAX,
+            has_truncated: false,
             remotes,
             pending: None,
             proposals: 0,

@@ -50,8 +50,11 @@ async fn finish_settles_after_its_flush() {
     }
     enter(&mut one, Phase::Releasing, 9 + EPOCH_JUMP, &[1]);
     let report = run(&one, Command::Finish(PartitionPoint::new(0, 1)), 600).await.unwrap();
-    assert_eq!((report.verdict, report.end_offset), (Verdict::Done, 1));
+    assert_eq!((report.verdict, report.end_offset), (Verdict::NeedsEpoch, 1));
     assert_eq!(one.partition.checkpoints().map(|it| it.recovery_point), Some(1));
+    enter(&mut one, Phase::Releasing, 10 + EPOCH_JUMP, &[1]);
+    let report = run(&one, Command::Finish(PartitionPoint::new(0, 1)), 600).await.unwrap();
+    assert_eq!(report.verdict, Verdict::Done);
 }
 
 #[test]
