@@ -41,8 +41,10 @@ fn compare(log: &Log, source: &SourceLog, cut: &PartitionPoint) -> Result<(), St
     }
     let copied_epoch = copied.last().map_or(-1, |batch| batch.partition_leader_epoch);
     let is_foreign = |batch: &&Batch<'_>| {
+        // The batch that closes a gap before the point has the timestamp of the newest copied record.
+        let closes_gap = batch.count == 0 && !batch.has_producer_id() && batch.next_offset() == range.end + 1;
         batch.partition_leader_epoch <= copied_epoch
-            || (batch.max_timestamp == WALL_MS && !batch.is_control())
+            || (batch.max_timestamp == WALL_MS && !batch.is_control() && !closes_gap)
     };
     if let Some(batch) = own.iter().find(is_foreign) {
         return Err(format!("it has this batch after the point: {:?}", batch.header()));
