@@ -43,7 +43,7 @@ impl Checkpoints {
         // The entry outlives `cleanup.policy=compact` for as long as the compacted records are on this disk.
         let start = if log.config().compact { log.log_start() } else { log.local_log_start() };
         Checkpoints {
-            recovery_point: log.recovery_point().min(log.stored_end()),
+            recovery_point: log.stored_recovery_point().min(log.stored_end()),
             // The first segment does not imply it, because a power loss can bring back deleted segments.
             log_start: (log.log_start() > 0 || log.is_tiered()).then(|| log.log_start()),
             high_watermark: log.high_watermark(),

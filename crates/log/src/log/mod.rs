@@ -237,6 +237,15 @@ impl Log {
         self.recovery_point
     }
 
+    /// Returns the recovery point to checkpoint: the files reach it even after a power loss. It is below [`Log::recovery_point`]
+    /// only after a truncation into a batch or a compaction gap, until a later batch or segment is durable.
+    pub fn stored_recovery_point(&self) -> Offset {
+        match self.truncated_in_gap.filter(|(end, _)| *end == self.recovery_point) {
+            Some((end, stored)) if self.segments[self.segment_at(end)].base < end => stored,
+            _ => self.recovery_point,
+        }
+    }
+
     /// The base offset of the active segment.
     pub fn active_base(&self) -> Offset {
         self.active().base

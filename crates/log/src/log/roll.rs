@@ -129,10 +129,21 @@ impl Log {
     pub(super) fn new_segment(&mut self, base: Offset, now_ms: i64) -> Result<Segment, Error> {
         self.dir_changes += 1;
         let key = self.dir.handles().new_keys(4);
-        Segment::create(
+        let segment = Segment::create(
             SegmentFiles { dir: &self.dir, path: &self.path, base, key, suffix: "", swapped: 0 },
             now_ms,
-        )
+        )?;
+        if self.truncated_in_gap.is_some_and(|(end, _)| end == base) {
+            self.sync_new_segment()?;
+        }
+        Ok(segment)
+    }
+
+    /// Makes the name of a new segment durable. Call it if nothing else on the disk shows that the log reaches the recovery point.
+    pub(super) fn sync_new_segment(&self) -> Result<(), Error> {
+        self.dir
+            .with_descriptors(|| self.dir.sync_dir(&self.path))
+            .inspect_err(|error| self.prevent_retry(error))
     }
 
     /// Writes a snapshot of the current producer state, unless one exists. It becomes durable with the next

@@ -34,6 +34,7 @@ impl Log {
         if self.segments[0].base > offset {
             let keeps_start = self.is_remote(offset) && !mutant::is("tier-truncation-raises-start");
             self.truncate_fully(if keeps_start { self.start } else { offset }, now_ms)?;
+            self.sync_new_segment()?;
         } else {
             self.remove_from(offset, now_ms).inspect_err(|error| self.prevent_retry(error))?;
         }

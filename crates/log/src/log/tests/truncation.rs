@@ -292,3 +292,38 @@ fn the_segments_of_an_interrupted_truncation_do_not_come_back_after_newer_record
         assert!(bench.open(false, 0).0.log_end() <= 20, "seed {seed}");
     }
 }
+
+/// A log that ends below its checkpointed recovery point counts as damaged.
+#[test]
+fn a_log_that_was_truncated_into_a_batch_reaches_its_stored_recovery_point() {
+    for (seed, is_rolled) in (0..20).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let (bench, mut log) = filled_log(LogConfig::default(), 3, 2);
+        log.truncate_to(3, NOW).unwrap();
+        assert_eq!((log.flush(NOW).unwrap(), log.stored_recovery_point()), (3, 2));
+        if is_rolled {
+            log.roll(NOW).unwrap();
+        }
+        append(&mut log, &batch(2, NOW)).unwrap();
+        let checkpoint = log.stored_recovery_point();
+        assert_eq!(checkpoint, if is_rolled { 3 } else { 2 });
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        assert!(bench.open(false, checkpoint).0.log_end() >= checkpoint, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_log_that_was_truncated_below_its_start_reaches_its_stored_recovery_point() {
+    for seed in 0..20 {
+        let (bench, mut log) = filled_log(LogConfig::default(), 1, 2);
+        log.truncate_fully(100, NOW).unwrap();
+        log.flush(NOW).unwrap();
+        log.truncate_to(50, NOW).unwrap();
+        assert_eq!(log.stored_recovery_point(), 50);
+        drop(log);
+        bench.disk.power_off();
+        bench.disk.power_on(seed);
+        assert_eq!(bench.open(false, 50).0.log_end(), 50, "seed {seed}");
+    }
+}
