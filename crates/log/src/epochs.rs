@@ -38,6 +38,8 @@ pub(crate) struct Epochs {
     version: u32,
     /// The version that is in the file.
     written: u32,
+    /// The version that last added or removed an epoch at the end.
+    reassigned: u32,
     /// Entries that start before this offset match the file.
     changed_from: Offset,
     /// Shared with [`Replacement::last`]. Created with the first replacement.
@@ -74,6 +76,7 @@ impl Default for Epochs {
             deleted_end: None,
             version: 0,
             written: 0,
+            reassigned: 0,
             changed_from: Offset::MAX,
             last: None,
         }
@@ -166,9 +169,17 @@ impl Epochs {
         self.changed_from < end
     }
 
-    /// Marks the entries from `offset` on as differing from the file.
+    /// Whether the file may end with an earlier epoch than the cache.
+    pub(crate) fn is_latest_unwritten(&self) -> bool {
+        self.written < self.reassigned && self.latest().is_some_and(|latest| latest.epoch > 0)
+    }
+
+    /// Marks the entries from `offset` on as differing from the file. `Offset::MIN` stands for a change of the log's start.
     fn changed(&mut self, offset: Offset) {
         self.version += 1;
+        if offset != Offset::MIN {
+            self.reassigned = self.version;
+        }
         self.changed_from = self.changed_from.min(offset);
     }
 
@@ -319,6 +330,17 @@ mod tests {
 
     fn pairs(epochs: &Epochs) -> Vec<(LeaderEpoch, Offset)> {
         epochs.entries().iter().map(|entry| (entry.epoch, entry.start_offset)).collect()
+    }
+
+    #[test]
+    fn only_a_new_epoch_after_the_first_makes_the_latest_unwritten() {
+        let mut e = epochs(&[(0, 0)]);
+        assert!(!e.is_latest_unwritten());
+        e.assign(1, 10);
+        assert!(e.is_latest_unwritten());
+        e.set_written(e.version);
+        e.truncate_start(15);
+        assert!(e.unwritten().is_some() && !e.is_latest_unwritten());
     }
 
     #[test]

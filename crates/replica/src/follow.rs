@@ -84,6 +84,7 @@ impl Replica {
             let now_ms = host.now_ms();
             let wait = FollowerRequest::Wait { until_ms: now_ms + METADATA_WAIT_MS };
             match follower.next(now_ms) {
+                Next::Fetch(_) if self.is_last_epoch_unchecked => return wait,
                 // The fetch offset may be the log end from before that truncation.
                 Next::Fetch(_) if self.truncation.is_unfinished => {
                     match self.log.as_ref().map(Log::log_end) {

@@ -52,6 +52,7 @@ impl Opening<'_> {
         let mut opened = self.open_tiered()?;
         if let Opened::Log(log, _) = &mut opened {
             log.set_tiered(false);
+            log.drop_empty_epoch();
         }
         Ok(opened)
     }

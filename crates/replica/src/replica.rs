@@ -39,6 +39,9 @@ pub struct Replica {
     pub(crate) truncation: Truncation,
     /// Whether this leader has yet to check that its log ends with a batch.
     pub(crate) is_end_unchecked: bool,
+    /// Whether the log was opened with remote records, and the metadata has yet to show that the topic is tiered. If it is
+    /// not, retention has deleted them, possibly before their leader epoch was saved.
+    pub(crate) is_last_epoch_unchecked: bool,
     /// Whether [`Replica::flush_own_appends`] has failed.
     pub(crate) is_own_flush_due: bool,
 }
@@ -54,6 +57,7 @@ impl Replica {
         Replica {
             leader_epoch: log.latest_epoch().unwrap_or(-1),
             notified: NotifiedOffsets::of(&log, &role),
+            is_last_epoch_unchecked: log.has_remote_records(),
             log: Some(log),
             role,
             tier_hold: TierHold::None,

@@ -48,7 +48,7 @@ impl Replica {
         // A metadata change can arrive during shutdown.
         let Some(log) = &mut self.log else { return };
         let leader_epoch = assignment.leader_epoch;
-        if self.leader_epoch < leader_epoch {
+        if self.leader_epoch < leader_epoch || log.latest_epoch().is_none() {
             log.begin_epoch(leader_epoch);
         }
         if self.leader_epoch < leader_epoch || !matches!(self.role, Role::Leads(_)) {

@@ -40,6 +40,7 @@ impl Replica {
     #[inline]
     pub(crate) fn apply_tiering(&mut self, host: &impl Host) {
         let is_enabled = self.config.remote.enabled;
+        let is_check_due = self.is_last_epoch_unchecked && host.has_current_metadata();
         if let Some(log) = &mut self.log
             && log.is_tiered() != is_enabled
             && (is_enabled || matches!(self.role, Role::Leads(_)) || host.has_current_metadata())
@@ -48,6 +49,21 @@ impl Replica {
             self.checkpoint_tiered_start();
             self.log_start_moved(host);
         }
+        if is_check_due {
+            self.check_last_epoch();
+        }
+    }
+
+    /// Drops the leader epoch of a log that has turned out to be empty. The follower has sent no request yet.
+    fn check_last_epoch(&mut self) {
+        self.is_last_epoch_unchecked = false;
+        let Some(log) = self.log.as_mut().filter(|log| log.log_start() == log.log_end()) else { return };
+        match &mut self.role {
+            Role::Leads(_) => return,
+            Role::Follows(follower) => follower.restarted(log.log_end()),
+            Role::Idle => {}
+        }
+        log.drop_empty_epoch();
     }
 
     /// Applies retention to the local segments and returns the number deleted. `remote` is `None` on a broker without

@@ -527,6 +527,8 @@ impl Log {
         self.epochs.truncate_end(self.end, self.segments[0].base);
         self.epochs.truncate_start(self.start);
         self.check_remote_epochs();
+        // An empty log keeps no epoch: its last records may have been deleted before their epoch was saved.
+        self.drop_empty_epoch();
         self.recovery_point = match options.clean {
             true => self.end,
             false => self.recovery_point.min(self.end),

@@ -188,12 +188,14 @@ impl Log {
             self.begin_segment(self.end, now_ms)?;
         }
         let start = self.segments[count].base;
+        // Recovery finds unsaved epochs in the batches. Without those, it would take an earlier epoch for the last one.
+        let has_unsaved_epochs = self.recovery_point < start && self.epochs.is_latest_unwritten();
         if start > self.start {
             self.raise_start(start);
         }
         // These segments may not be uploaded, so a crash must not bring back the remote ones before them. The first leader
         // epoch records the log start offset.
-        if self.is_tiered {
+        if self.is_tiered || has_unsaved_epochs {
             self.write_epochs().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }
         let later = self.segments.split_off(count);

@@ -27,8 +27,7 @@ impl Log {
         assert!(offset >= 0, "LOG-20: cannot truncate {} to {offset}", self.path.display());
         self.dir.check()?;
         if offset >= self.end {
-            // An epoch may have begun here without a single record.
-            self.epochs.truncate_end(self.end, self.segments[0].base);
+            self.drop_empty_epoch();
             return Ok(false);
         }
         if self.segments[0].base > offset {
@@ -39,6 +38,11 @@ impl Log {
             self.remove_from(offset, now_ms).inspect_err(|error| self.prevent_retry(error))?;
         }
         Ok(true)
+    }
+
+    /// Drops the latest leader epoch if the log has no record of it. A leader must not call this.
+    pub fn drop_empty_epoch(&mut self) {
+        self.epochs.truncate_end(self.end, self.segments[0].base);
     }
 
     /// Takes the directory offline if the caller would go on after this error, with a log that is half truncated.

@@ -79,7 +79,7 @@ impl Member {
         let found = unopened.take(&"t".into(), 0);
         let mut options = OpenOptions::new(Arc::new(log_config(&self.config, 86_400_000)), 0, false);
         (options.log_start, options.high_watermark) = (found.log_start.unwrap_or(0), found.high_watermark);
-        let (log, _) = Log::open(&dir, &PartitionDir::current("t", 0), &options).unwrap();
+        let (log, _) = Log::open_tiered(&dir, &PartitionDir::current("t", 0), &options, None).unwrap();
         self.replica = Replica::new(log, self.config.clone());
         *self.node.checkpoints.get_mut() = files;
     }
@@ -121,6 +121,41 @@ fn a_follower_fetches_the_records_that_reuse_its_deleted_offsets() {
                 "{deleted} {new} {is_restarted}"
             );
         }
+    }
+}
+
+#[test]
+fn an_emptied_log_does_not_fetch_with_an_epoch_from_before_its_last_records() {
+    for case in 0..8 {
+        let (is_checkpointed, is_current, later) = (case & 1 != 0, case & 2 != 0, case & 4);
+        let [mut one, mut two, _] = led_by_one(&[1]);
+        one.append_many(1, 5);
+        two.catch_up(&mut one);
+        two.replica.log_mut().unwrap().flush(0).unwrap();
+        one.append_many(1, 5);
+        two.lead(2, &[2]);
+        two.append_many(2, 5);
+        let file = two.replica.log().unwrap().path().join("leader-epoch-checkpoint");
+        let stale = std::fs::read(&file).unwrap();
+        two.replica.maintain(&two.node, |log| log.apply_retention(i64::MAX)).unwrap().unwrap();
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "0\n1\n2 10\n");
+        // That write fails on a full disk.
+        std::fs::write(&file, stale).unwrap();
+        two.append_many(2, later);
+        if is_checkpointed {
+            two.checkpoint();
+        }
+        two.kill_and_restart();
+        one.lead(3, &[1]);
+        two.node.has_current_metadata.set(is_current);
+        two.follow(1, 3);
+        if !is_current && !is_checkpointed {
+            assert!(matches!(two.replica.next_request(&two.node), FollowerRequest::Wait { .. }));
+        }
+        two.node.has_current_metadata.set(true);
+        two.catch_up(&mut one);
+        assert_eq!(two.range(), (0, 10), "{case}");
+        assert_eq!(two.bytes(), one.bytes());
     }
 }
 

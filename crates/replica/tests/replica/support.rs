@@ -29,6 +29,7 @@ pub(crate) struct Node {
     pub(crate) lowered: RefCell<Vec<i64>>,
     /// Whether lowering the cleaner's checkpoint fails, which follows a truncation.
     pub(crate) is_full: Cell<bool>,
+    pub(crate) has_current_metadata: Cell<bool>,
     pub(crate) is_electable: Cell<Option<bool>>,
     pub(crate) checkpoints: RefCell<CheckpointFiles>,
 }
@@ -80,6 +81,10 @@ impl Host for Node {
         self.checkpoints.borrow_mut().prepare_truncation("t", 0, offset)
     }
 
+    fn has_current_metadata(&self) -> bool {
+        self.has_current_metadata.get()
+    }
+
     fn is_electable(&self, _: i32) -> Option<bool> {
         self.is_electable.get()
     }
@@ -114,6 +119,7 @@ pub(crate) fn three() -> [Member; 3] {
             may_send: Cell::new(true),
             lowered: RefCell::default(),
             is_full: Cell::new(false),
+            has_current_metadata: Cell::new(true),
             is_electable: Cell::new(Some(false)),
             checkpoints: RefCell::new(checkpoints),
         };
