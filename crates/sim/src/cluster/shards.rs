@@ -115,8 +115,12 @@ impl World {
         };
         if at < end {
             let read = partition.replica.read_for_load(at, LOAD_BYTES);
-            let bytes = read.and_then(Result::ok).and_then(|slice| slice.to_vec().ok());
-            let bytes = bytes.expect("invariant 17 broken: a log cannot be read");
+            let read = read.expect("invariant 17 broken: a loading shard's log is closed");
+            let bytes = match read.map_err(anyhow::Error::from).and_then(|slice| Ok(slice.to_vec()?)) {
+                Ok(bytes) => bytes,
+                // The power can fail in a call whose error does not stop the node.
+                Err(error) => return self.failed(node, &format!("{error:#}")),
+            };
             let next = if bytes.is_empty() { end } else { slot.coordinator.read(&bytes, at) };
             slot.loading = Some((next, end));
             return self.read_on(node, key, number);
