@@ -429,7 +429,7 @@ pub const MUTANTS: &[Mutant] = &[
     in_tiered(
         "tier-truncation-raises-start",
         "log: truncation to a remote offset raises the log start offset",
-        400,
+        2000,
     ),
     in_tiered(
         "tier-lost-epochs-raise-start",
