@@ -295,6 +295,28 @@ func (w *workloads) copyExactlyOnce(group string, member int, from, to string, p
 	})
 }
 
+// deliveries notes when a record arrives, which can be long before a poll returns it.
+type deliveries struct {
+	process int64
+	// The member's last acquisition of each key.
+	last sync.Map
+}
+
+type acquisition struct {
+	count    int32
+	deadline time.Time
+}
+
+func (d *deliveries) OnFetchRecordBuffered(r *kgo.Record) {
+	event := "delivered"
+	last, _ := d.last.Swap(string(r.Key), acquisition{r.DeliveryCount(), r.AcquisitionDeadline()})
+	// Acquisitions are not stored, so a new leader repeats the delivery count.
+	if last, ok := last.(acquisition); ok && (last.count == r.DeliveryCount() || time.Now().After(last.deadline)) {
+		event = "reacquired"
+	}
+	recordEvent(event, d.process, now(), r, r.Offset)
+}
+
 // consumeQueue is one member of the share group. It releases some records on their first delivery.
 func (w *workloads) consumeQueue(member int) {
 	process := w.id()
@@ -302,6 +324,7 @@ func (w *workloads) consumeQueue(member int) {
 	// For each partition with a response since the last poll, whether all acknowledgements succeeded.
 	confirmed := map[int32]bool{}
 	client := newClient(fmt.Sprint("share-", member), kgo.ShareGroup(shareGroup), kgo.ConsumeTopics("queue"),
+		kgo.WithHooks(&deliveries{process: process}),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			mutex.Lock()
 			defer mutex.Unlock()

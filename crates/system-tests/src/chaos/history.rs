@@ -70,6 +70,10 @@ enum Event {
     /// The producer never tried to commit the write's transaction.
     Aborted,
     Read,
+    /// A ShareFetch response put the record into the client's buffer.
+    Delivered,
+    /// The same, after the member's previous acquisition of the record has expired, or was lost in a leader change.
+    Reacquired,
     /// A share consumer accepted the record, and the broker confirmed that.
     Accepted,
     /// A share consumer accepted the record without a confirmation.
@@ -158,6 +162,8 @@ fn event(word: &str) -> Result<Event> {
         "unknown" => Event::Unknown,
         "aborted" => Event::Aborted,
         "read" => Event::Read,
+        "delivered" => Event::Delivered,
+        "reacquired" => Event::Reacquired,
         "accepted" => Event::Accepted,
         "unconfirmed" => Event::Unconfirmed,
         _ => bail!("unknown event"),
@@ -398,10 +404,29 @@ impl History {
     }
 
     /// The share group gets every record, and at most one acceptance of a record succeeds.
+    ///
+    /// A member that prefetches can reacquire a record before it accepts its first copy. It then repeats that acceptance
+    /// for the second copy, which has no effect and does not count.
     fn check_share_group(&self, found: &mut Findings) {
         let mut accepted = HashSet::new();
-        for record in self.with(Event::Accepted).filter(|record| !accepted.insert(record.content())) {
-            found.fail(format!("share-accepted-twice: {record}"));
+        // The member that may hold two copies of each record.
+        let mut holders = HashMap::new();
+        for record in &self.records {
+            let (content, member) = (record.content(), record.process);
+            match record.event {
+                Event::Reacquired if !accepted.contains(&content) => _ = holders.insert(content, member),
+                Event::Reacquired | Event::Delivered => _ = holders.remove(&content),
+                Event::Accepted => {
+                    let is_holder = holders.get(&content) == Some(&member);
+                    if !is_holder {
+                        holders.remove(&content);
+                    }
+                    if !accepted.insert(content) && !is_holder {
+                        found.fail(format!("share-accepted-twice: {record}"));
+                    }
+                }
+                _ => {}
+            }
         }
         accepted.extend(self.with(Event::Unconfirmed).map(Record::content));
         for record in
@@ -489,6 +514,24 @@ mod tests {
              read first 0 0 7-0 1 0; read first 0 1 8-0 3 0",
         ] {
             assert_eq!(names(events), [""; 0], "{events}");
+        }
+    }
+
+    #[test]
+    fn a_member_repeats_an_acceptance_only_for_a_copy_that_it_already_had() {
+        let check = |steps: &str| {
+            let steps = steps.replace('@', " queue 0 0 a 1 ");
+            names(&format!("acked queue 0 0 a 1 1; {steps}; read queue 0 0 a 1 0"))
+        };
+        assert_eq!(check("delivered@2; reacquired@2; accepted@2; accepted@2"), [""; 0]);
+        for steps in [
+            "delivered@2; delivered@2; accepted@2; accepted@2",
+            "delivered@2; accepted@2; reacquired@2; accepted@2",
+            "delivered@2; reacquired@2; accepted@2; delivered@2; accepted@2",
+            "delivered@3; delivered@2; reacquired@2; accepted@2; accepted@3",
+            "delivered@3; delivered@2; reacquired@2; accepted@3; accepted@2",
+        ] {
+            assert_eq!(check(steps), ["share-accepted-twice"], "{steps}");
         }
     }
 
