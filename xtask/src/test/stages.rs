@@ -126,6 +126,7 @@ pub const STAGES: &[Stage] = {
                 "compat older",
                 "KAFKA_VERSION=4.4.0 compat disk",
                 "KAFKA_VERSION=4.4.0 compat mixed --short",
+                "KAFKA_VERSION=4.4.0 compat mixed dead-letters",
                 "it --set tiered-kafka",
             ],
         )
