@@ -179,7 +179,7 @@ const FAULTS: &[&str] = &[
     "KafkaStorageException",
     "RuntimeException",
 ];
-/// Text on the same or the next line that shows an error to be an ordinary leader change.
+/// Text on the same or the next line that shows an error to come from an ordinary leader change or shutdown.
 const USUAL: &[&str] = &[
     "NotControllerException",
     "NotLeaderOrFollowerException",
@@ -193,6 +193,9 @@ const USUAL: &[&str] = &[
     "REQUEST_TIMED_OUT",
     // A stopping node records its last response in a meter that is already closed.
     "RequestMetrics$ErrorMeter.getOrCreateMeter()",
+    // A stopping controller clears these fields before it stops handling requests, and ApiVersions reads both.
+    r#""kafka.server.ControllerServer.raftManager()" is null"#,
+    r#""kafka.server.ControllerServer.featuresPublisher()" is null"#,
 ];
 
 /// Checks that no node panicked, and that no Apache Kafka node logged an unexpected error.
@@ -265,5 +268,18 @@ mod tests {
         let stops = r#"java.lang.NullPointerException: Cannot invoke "org.apache.kafka.network.metrics.RequestMetrics$ErrorMeter.getOrCreateMeter()" because"#;
         assert_eq!(faults(stops), Vec::<String>::new());
         assert_eq!(faults("java.lang.NullPointerException: Cannot invoke\n").len(), 1);
+    }
+
+    #[test]
+    fn a_request_to_a_stopping_controller_is_not_a_fault() {
+        let log = |method| {
+            format!(
+                "ERROR Unexpected error handling request\njava.lang.NullPointerException: Cannot invoke \"f()\" \
+                 because the return value of \"{method}()\" is null\n"
+            )
+        };
+        assert_eq!(faults(&log("kafka.server.ControllerServer.raftManager")), Vec::<String>::new());
+        assert_eq!(faults(&log("kafka.server.ControllerServer.featuresPublisher")), Vec::<String>::new());
+        assert_eq!(faults(&log("org.apache.kafka.common.message.FetchRequestData.topics")).len(), 2);
     }
 }
