@@ -78,6 +78,8 @@ fn portable() -> Result<()> {
     process::stream(cargo.env("CARGO_TARGET_DIR", &target))?;
     let mut tests = system_tests::command()?;
     tests.args(["it", "--set", "basic", "clusters"]);
+    // macOS has no transparent huge pages, so this binary does not turn them off. They would inflate its memory use.
+    tests.env("MIMALLOC_ALLOW_THP", "0");
     process::stream(tests.env("CARGO_TARGET_DIR", target).env(build::PREBUILT, "dev"))
 }
 
