@@ -113,7 +113,7 @@ impl Replica {
         if accepted.batch.is_transactional() {
             append.transaction = TransactionCheck { guard, version: 0 }.with(host);
         }
-        self.write(&append, accepted, host)
+        self.write(&append, accepted, host).map_err(|rejection| self.doubt_sequence_gap(rejection, host))
     }
 
     /// Starts transaction verification (KIP-890). Pass the guard to the append once the transaction

@@ -1,4 +1,5 @@
-//! `acks=1` on a leader that may have been replaced: without its [lease](Host::has_lease), it waits for the ISR.
+//! A leader without its [lease](Host::has_lease) may have been replaced: `acks=1` waits for the ISR, and a gap in a producer's
+//! sequence is not final.
 
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
@@ -28,6 +29,19 @@ impl Replica {
         let why = "the controller has not confirmed that this broker is still the leader, and the in-sync replicas are \
                    not keeping up; nothing was written, so the batch can be sent again";
         Err(AppendRejection::Sequence(ErrorCode::NotEnoughReplicas, why.to_owned()))
+    }
+
+    /// Turns OUT_OF_ORDER_SEQUENCE_NUMBER into NOT_LEADER_OR_FOLLOWER if a successor may have the missing batches. The
+    /// producer would otherwise report them as lost, and send this batch again under a new epoch, which can duplicate it.
+    #[cold]
+    pub(crate) fn doubt_sequence_gap(&self, rejection: AppendRejection, host: &impl Host) -> AppendRejection {
+        let is_gap = matches!(rejection, AppendRejection::Sequence(ErrorCode::OutOfOrderSequenceNumber, _));
+        if !is_gap || self.leader().is_some_and(|leader| leader.remotes().is_empty()) || host.has_lease() {
+            return rejection;
+        }
+        let why = "this broker lacks the producer's previous batch, and the controller has not confirmed that it is still \
+                   the leader; nothing was written, so the batch can be sent again";
+        AppendRejection::Sequence(ErrorCode::NotLeaderOrFollower, why.to_owned())
     }
 
     /// Like [`Replica::acked`], for `acks=1`. A renewed lease sets no effect, so the caller must also poll.

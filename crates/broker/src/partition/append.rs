@@ -123,7 +123,8 @@ impl Partition {
                     is_leader.map(|()| Some(appended))
                 }
                 Err(AppendRejection::Full(_)) => Err(AppendRejection::Full(state.dir.disk_full_message())),
-                Err(rejection) => Err(rejection),
+                // A successor may have what the producer state lacks, and the lease may be renewed already.
+                Err(rejection) => check_leader().and(Err(rejection)),
             }
         })
     }

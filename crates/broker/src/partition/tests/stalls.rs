@@ -17,6 +17,13 @@ fn records() -> Vec<u8> {
     batch.build()
 }
 
+/// Returns a batch of an idempotent producer.
+fn sequenced(sequence: i32) -> Vec<u8> {
+    let mut batch = BatchBuilder::new(0).producer(7, 0, sequence);
+    batch.append(&NewRecord::new(1, None, Some(b"value")));
+    batch.build()
+}
+
 fn try_append(partition: &Arc<Partition>) -> Result<Option<i64>, AppendRejection> {
     // On a busy machine, the previous write can have made the directory slow, and then every append is queued.
     while partition.io().activity.is_slow() {
@@ -200,4 +207,51 @@ async fn acks_1_waits_for_the_isr_or_the_lease() {
     let _resignation = leader.begin_resignation();
     io.set_lease_until_ms(i64::MAX);
     assert_eq!(deposed.await, Err(ErrorCode::NotLeaderOrFollower));
+}
+
+#[test]
+fn a_sequence_gap_is_final_only_with_the_lease_or_without_followers() {
+    let produce = |partition: &Arc<Partition>, sequence: i32| match partition.append_produced(
+        &sequenced(sequence),
+        -1,
+        1,
+        &mut CompressionBuffers::default(),
+        None,
+    ) {
+        Ok(appended) => Ok(appended.base_offset),
+        Err(AppendRejection::Sequence(code, _)) => Err(code),
+        Err(other) => panic!("{other:?}"),
+    };
+    let (_paths, [one, _, _]) = three();
+    one.lead(1, &[1, 2]);
+    let leader = &one.partition;
+    leader.io().set_lease_until_ms(i64::MIN);
+    assert_eq!(produce(leader, 0), Ok(0));
+    assert_eq!(produce(leader, 9), Err(ErrorCode::NotLeaderOrFollower), "a successor may have 1 to 8");
+    assert_eq!(
+        (produce(leader, 0), produce(leader, 1)),
+        (Ok(0), Ok(1)),
+        "retries and next batches need no lease"
+    );
+    leader.io().set_lease_until_ms(i64::MAX);
+    assert_eq!(produce(leader, 9), Err(ErrorCode::OutOfOrderSequenceNumber));
+
+    let (_path, alone) = led(1);
+    alone[0].io().set_lease_until_ms(i64::MIN);
+    assert_eq!(produce(&alone[0], 0), Ok(1));
+    assert_eq!(produce(&alone[0], 9), Err(ErrorCode::OutOfOrderSequenceNumber));
+}
+
+#[test]
+fn a_leader_that_is_deposed_during_an_append_reports_no_sequence_gap() {
+    let (_path, partitions) = led(1);
+    let (partition, buffers) = (&partitions[0], &mut CompressionBuffers::default());
+    partition.append_produced(&sequenced(0), -1, 1, buffers, None).unwrap();
+    let resignation = std::cell::OnceCell::new();
+    let lock = || {
+        resignation.get_or_init(|| partition.begin_resignation());
+        Some(partition.state.lock())
+    };
+    let appended = partition.append_with(lock, &sequenced(9), -1, 1, buffers, None);
+    assert!(matches!(appended, Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower))));
 }
