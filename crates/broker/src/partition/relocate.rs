@@ -195,7 +195,7 @@ impl Partition {
         copy: &mut Log,
         max_bytes: usize,
     ) -> Result<Copied, AppendError> {
-        let (slice, start) = {
+        let (slice, start, producers) = {
             let mut state = self.state.lock();
             let Some(source) = state.replica.log_mut().filter(|_| !relocation.is_cancelled()) else {
                 return Ok(Copied::Cancelled);
@@ -219,12 +219,17 @@ impl Partition {
                 }
                 return Ok(Copied::Bytes(0));
             }
+            // With remote records, the copy has started from the source's own snapshot.
+            let producers = (copy.size() == 0 && !copy.has_remote_records())
+                .then(|| source.producers_before(copy.log_end()));
             if copy.log_end() == source.log_end() {
+                drop(state);
+                producers.map_or(Ok(()), |producers| copy.inherit_producers(producers, wall_ms()))?;
                 relocation.record_progress(copy);
                 return Ok(Copied::CaughtUp);
             }
             let read = source.read(copy.log_end(), max_bytes, true, ReadUpTo::LogEnd)?;
-            (read.slice, source.log_start())
+            (read.slice, source.log_start(), producers)
         };
         let read = slice.to_vec();
         let bytes =
@@ -235,6 +240,7 @@ impl Partition {
         if let Some(first) = first.filter(|first| *first < copy.log_end() && copy.size() == 0) {
             copy.truncate_fully(first, wall_ms())?;
         }
+        producers.map_or(Ok(()), |producers| copy.inherit_producers(producers, wall_ms()))?;
         let appended = copy.append_as_follower(wall_ms(), i32::MAX, &bytes)?;
         copy.set_high_watermark(copy.log_end());
         copy.follow_log_start(start);

@@ -1,8 +1,41 @@
-//! Promotes a future replica to replace the current log.
+//! Gives a future replica the state that copying the current log's records does not carry.
 
-use super::Log;
+use ottla_records::ids::{Offset, ProducerId};
+
+use super::{Log, LogPrefix};
+use crate::error::Error;
+use crate::producers::ProducerEntry;
 
 impl Log {
+    /// Returns the producer state that a copy which starts at `offset` cannot get from the batches. This does no I/O.
+    pub fn producers_before(&self, offset: Offset) -> Vec<(ProducerId, ProducerEntry)> {
+        let mut producers: Vec<_> = self.producers.iter().map(|(id, entry)| (id, entry.clone())).collect();
+        // The offset of a producer's last marker is unknown, but it is before the log end.
+        producers.retain_mut(|(_, entry)| entry.rewind(offset) || offset >= self.end);
+        producers
+    }
+
+    /// Durably replaces the producer state of an empty log with the result of [`Log::producers_before`]. Recovery and
+    /// truncations rebuild the state from snapshots, so every snapshot of a copy must have these producers.
+    ///
+    /// # Panics
+    /// If the log has batches.
+    pub fn inherit_producers(
+        &mut self,
+        producers: Vec<(ProducerId, ProducerEntry)>,
+        now_ms: i64,
+    ) -> Result<(), Error> {
+        assert!(self.size() == 0, "LOG-42: the future replica {} is not empty", self.path.display());
+        if producers.is_empty() && self.producers.is_empty() && self.snapshots.is_empty() {
+            return Ok(());
+        }
+        let (base, end) = (self.active().base, self.end);
+        self.remove_snapshots(|offset| offset != base)?;
+        self.producers.load(base, producers, now_ms, self.config.producer_id_expiration_ms);
+        self.producers.end_offset = end;
+        self.write_durable_snapshot(&LogPrefix::new(base, Vec::new(), self.producers.encode()))
+    }
+
     /// Takes over the state of `before` that copying its records does not carry: the log start offset, the
     /// high watermark, epochs without records, producers whose records were deleted, and the configuration.
     ///

@@ -8,6 +8,7 @@ use ottla_log::Log;
 use ottla_replication::EpochEnd;
 
 use super::*;
+use crate::lifecycle::clock::wall_ms;
 
 /// A directory without partitions.
 fn elsewhere() -> (TempDir, Arc<Dir>) {
@@ -236,6 +237,48 @@ fn compaction_gaps_are_not_treated_as_data_loss_after_a_move() {
 #[test]
 fn deleted_records_do_not_come_back_with_a_move() {
     assert_eq!(moved_before_power_loss([0, 2, 4, 6], 3, 0), (3, 8));
+}
+
+#[test]
+fn a_moved_log_remembers_producers_whose_batches_are_deleted() {
+    let now_ms = wall_ms();
+    // The log starts at a batch, inside one, or at its end. The copy has one segment, or one per batch.
+    for (seed, (start, segment_bytes)) in
+        [(2, 200), (3, 200), (9, 200), (2, 1 << 20), (5, 1 << 20), (9, 1 << 20)].into_iter().enumerate()
+    {
+        let (_from, partitions) = partitions(1);
+        let partition = &partitions[0];
+        let config = configure(partition, |config| config.segment_bytes = segment_bytes);
+        let mut state = partition.state.lock();
+        let log = state.replica.log_mut().unwrap();
+        for (offset, producer, sequence) in [(0, 7, 0), (2, 8, 0), (4, 8, 2), (6, 9, 0)] {
+            let mut batch = BatchBuilder::new(offset).leader_epoch(0).producer(producer, 0, sequence);
+            for _ in 0..2 {
+                batch.append(&NewRecord::new(now_ms, None, Some(&[0; 40])));
+            }
+            log.append_as_follower(now_ms, 0, &batch.build()).unwrap();
+        }
+        let fence = ottla_records::control::end_transaction_batch(8, 0, now_ms, (10, 3), false, 0);
+        log.append_as_follower(now_ms, 0, &fence).unwrap();
+        log.follow_log_start(start);
+        let known =
+            |log: &Log| [7, 8, 9, 10].map(|id| log.producer(id).map(|it| (it.epoch, it.batches().to_vec())));
+        let before = known(log);
+        assert!(before.iter().all(Option::is_some));
+        drop(state);
+        let (disk, to) = simulated();
+        let relocation = begin(partition);
+        let mut copy = new_copy(partition, &relocation, &to);
+        catch_up(partition, &relocation, &mut copy);
+        assert!(partition.replace_with_future_log(&relocation, copy, &to).unwrap().is_none());
+        disk.power_off();
+        disk.power_on(seed as u64);
+        let dir = dirs::simulated(&disk);
+        let opened =
+            Partition::open(&dir, 0, &"t".into(), TOPIC, 0, config, 86_400_000, 0, &brokers(1)).unwrap();
+        let after = known(opened.state.lock().replica.log().unwrap());
+        assert_eq!(after, before, "log start offset {start}, segment.bytes {segment_bytes}");
+    }
 }
 
 #[test]
