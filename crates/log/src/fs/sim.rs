@@ -387,6 +387,11 @@ impl State {
         self.dirs.get_mut(path).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
+    /// Fails unless there is a directory at `path` now. `dirs` also has the old paths of renamed ones.
+    fn check_dir(&self, path: &Path) -> io::Result<()> {
+        if self.target(path) == Some(Target::Dir) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
+    }
+
     fn target(&self, path: &Path) -> Option<Target> {
         if path == Path::new("/") {
             return Some(Target::Dir);
@@ -422,7 +427,7 @@ impl Disk for SimDisk {
             return Ok(Arc::new(SimFile { state: self.state.clone(), inode: 0, boot }));
         }
         let (parent, name) = split(path)?;
-        state.dir(&parent)?;
+        state.check_dir(&parent)?;
         let inode = match state.target(path) {
             // Inode 0 belongs to no file, so reads fail.
             Some(Target::Dir) if mode == OpenMode::Read => 0,
@@ -531,7 +536,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
         state.check_power(state.boot)?;
-        state.dir(dir)?;
+        state.check_dir(dir)?;
         let fault = state.count()?;
         state.syncs += 1;
         if fault.is_none() {
