@@ -19,11 +19,7 @@ use crate::epochs::{self, Replacement};
 use crate::error::Error;
 use crate::fs::{DiskFile, OpenMode};
 use crate::index::FileKind;
-
-/// The current path of a partition's directory, shared by a log and its pending flushes; `None` once the log is deleted.
-///
-/// A flush can wait in the queue while its partition is renamed or deleted, and another partition can take the old name.
-pub(crate) type Location = Arc<Mutex<Option<PathBuf>>>;
+use crate::location::Location;
 
 /// The files that must be synced before a log's recovery point can advance. It does not keep them open, so any
 /// number of flushes can wait for a slow disk.
@@ -130,7 +126,7 @@ impl FlushWork {
     fn prepare(&self) -> Result<(), Error> {
         self.dir.check()?;
         if let Some(replacement) = &self.epochs
-            && let Some(path) = &*self.location.lock()
+            && let Some(path) = &*self.location.read()
         {
             let replaced = replacement.write(&**self.dir.disk(), path);
             self.dir.changed("write", &path.join(epochs::FILE), replaced)?;
@@ -141,7 +137,7 @@ impl FlushWork {
     /// Syncs the directories, after the files.
     fn finish(self) -> Result<Flushed, Error> {
         if (self.names || self.epochs.is_some())
-            && let Some(path) = &*self.location.lock()
+            && let Some(path) = &*self.location.read()
         {
             self.dir.sync_dir(path)?;
         }
@@ -163,7 +159,7 @@ impl FlushWork {
     }
 
     fn reopen(&self, file: FlushFile) -> Result<Option<Arc<dyn DiskFile>>, Error> {
-        let Some(path) = &*self.location.lock() else { return Ok(None) };
+        let Some(path) = &*self.location.read() else { return Ok(None) };
         match self.dir.open_file(&path.join(file.name()), OpenMode::Write) {
             Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
                 // The file must not come back after a power loss, because its contents were never synced.

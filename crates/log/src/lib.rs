@@ -23,6 +23,7 @@ mod flush;
 pub mod fs;
 mod handles;
 mod index;
+mod location;
 mod log;
 pub mod map;
 mod producers;

@@ -1,7 +1,5 @@
 //! Flushing and closing.
 
-use std::sync::Arc;
-
 use ottla_records::ids::Offset;
 use smallvec::SmallVec;
 
@@ -125,9 +123,8 @@ impl Log {
         if active {
             self.flush_end = up_to;
         }
-        let location = self.location.get_or_insert_with(|| Arc::new(Some(self.path.clone()).into()));
         Ok(Some(FlushWork {
-            location: location.clone(),
+            location: self.share_location(),
             dir: self.dir.clone(),
             path: self.path.clone(),
             flushed: Flushed {

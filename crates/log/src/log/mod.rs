@@ -47,7 +47,7 @@ use crate::config::LogConfig;
 use crate::dir::{LogDir, PartitionDir, RemovalReason};
 use crate::epochs::{EpochEntry, Epochs};
 use crate::error::Error;
-use crate::flush::Location;
+use crate::location::Location;
 use crate::producers::{ProducerEntry, Producers, VerificationGuard};
 use crate::segment::Segment;
 
@@ -353,13 +353,18 @@ impl Log {
         Ok(())
     }
 
+    /// Returns the location to share with work that runs without the log's lock.
+    fn share_location(&mut self) -> Location {
+        self.location.get_or_insert_with(|| Arc::new(Some(self.path.clone()).into())).clone()
+    }
+
     /// Durably renames the partition directory: to a `-delete` or `-stray` name, or from `-future` to the
     /// live name. Buffered index entries stay in memory, so no data is written.
     pub fn rename(&mut self, to: &PartitionDir) -> Result<(), Error> {
         self.dir.check()?;
         let new = self.dir.partition_path(to);
         self.segments.iter().for_each(|segment| segment.close(segment.files(&self.dir, &self.path)));
-        let location = self.location.as_ref().map(|location| location.lock());
+        let location = self.location.as_ref().map(|location| location.write());
         self.dir.rename_file(&self.path, &new)?;
         if let Some(mut location) = location.filter(|location| location.is_some()) {
             *location = Some(new.clone());
@@ -379,7 +384,7 @@ impl Log {
     pub fn mark_for_deletion(mut self, to: &PartitionDir, reason: RemovalReason) -> Result<bool, Error> {
         self.dir.report_removal(&self.path, None, reason);
         if let Some(location) = &self.location {
-            *location.lock() = None;
+            *location.write() = None;
         }
         match self.rename(to) {
             Err(Error::DiskFull { .. }) => {

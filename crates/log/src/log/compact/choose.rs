@@ -1,5 +1,7 @@
 //! Selects the cleanable range of a log and decides whether to compact it (Kafka: `LogCleanerManager`).
 
+use std::sync::Arc;
+
 use ottla_records::ids::Offset;
 use ottla_records::mutant;
 
@@ -169,6 +171,7 @@ impl Log {
         if end <= dirty {
             return Ok(None);
         }
+        let location = self.share_location();
         let ends = self.segments[1..].iter().map(|next| next.base);
         let sources = self.segments[..end].iter().zip(ends).map(|(segment, end)| Source {
             base: segment.base,
@@ -185,6 +188,7 @@ impl Log {
         Ok(Some(Compaction {
             dir: self.dir.clone(),
             path: self.path.clone(),
+            location,
             config: self.config.clone(),
             now_ms,
             delete_retention_ms: rules.delete_retention_ms,
@@ -214,17 +218,23 @@ impl Log {
         }))
     }
 
-    /// Whether the segments that `compaction` has yet to read are unchanged: neither truncated nor deleted.
+    /// Whether the segments that `compaction` has yet to read are unchanged: not truncated, deleted or moved.
     pub fn has_sources_of(&self, compaction: &Compaction) -> bool {
         let left = &compaction.sources[compaction.reading..];
         let exists = |source: &Source| self.segments.iter().any(|segment| segment.key == source.key);
-        compaction.truncations == self.truncations && left.iter().all(exists)
+        self.is_unchanged_for(compaction) && compaction.path == self.path && left.iter().all(exists)
+    }
+
+    /// Whether this log began `compaction`, and has not been truncated since.
+    fn is_unchanged_for(&self, compaction: &Compaction) -> bool {
+        compaction.truncations == self.truncations
+            && self.location.as_ref().is_some_and(|location| Arc::ptr_eq(location, &compaction.location))
     }
 
     /// Completes a compaction after [`CompactionStep::Done`](super::CompactionStep::Done). Returns the new
     /// [first dirty offset](Log::first_dirty), which the caller must write to `cleaner-offset-checkpoint`.
     pub fn end_compaction(&mut self, compaction: &Compaction) -> Offset {
-        if let Some(covered) = compaction.covered.filter(|_| compaction.truncations == self.truncations) {
+        if let Some(covered) = compaction.covered.filter(|_| self.is_unchanged_for(compaction)) {
             self.first_dirty = self.first_dirty().max(covered + 1);
         }
         self.first_dirty()

@@ -36,6 +36,7 @@ use crate::config::LogConfig;
 use crate::dir::LogDir;
 use crate::error::Error;
 use crate::index::{AbortedIndex, AbortedTxn, SegmentFiles};
+use crate::location::{Location, pin};
 pub use choose::Dirtiness;
 use map::OffsetMap;
 use outdated::Outdated;
@@ -168,10 +169,14 @@ impl Rewritten {
 /// 4. After [`CompactionStep::Done`], [`Log::end_compaction`] with the lock.
 ///
 /// It can be dropped at any point: the log stays consistent and unfinished files are deleted.
+///
+/// [`Log::rename`] and [`Log::mark_for_deletion`] make its next step fail. Drop it before its directory is renamed or removed in
+/// any other way.
 #[derive(Debug)]
 pub struct Compaction {
     dir: LogDir,
     path: PathBuf,
+    location: Location,
     config: Arc<LogConfig>,
     now_ms: i64,
     delete_retention_ms: i64,
@@ -241,8 +246,8 @@ impl Compaction {
     /// Runs the next step, blocking on disk I/O. The first call also builds the offset map.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if a batch cannot be read, which leaves the log unchanged. If the log was truncated
-    /// or segments were deleted meanwhile, errors are expected: check [`Log::has_sources_of`].
+    /// [`Error::Corrupt`] if a batch cannot be read, which leaves the log unchanged. If the log was truncated or
+    /// renamed, or segments were deleted meanwhile, errors are expected: check [`Log::has_sources_of`].
     pub fn step(
         &mut self,
         compactor: &mut Compactor,
@@ -276,7 +281,7 @@ impl Compaction {
             return Ok(CompactionStep::Rewritten(rewritten));
         }
         // Make the renames durable. They were ordered so that an earlier power loss leaves a consistent log.
-        self.dir.sync_dir(&self.path)?;
+        pin(&self.location, &self.path).and_then(|_pinned| self.dir.sync_dir(&self.path))?;
         compactor.filter.shrink(KEPT_BYTES);
         compactor.read = Vec::new();
         Ok(CompactionStep::Done)

@@ -1,18 +1,20 @@
 //! Writes compacted segments as `.cleaned` files, which startup discards.
 
 use std::io::IoSlice;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ottla_records::Entry;
 use ottla_records::ids::Offset;
 
+use super::Compaction;
 use super::pending::{Files, Synced};
 use crate::config::LogConfig;
 use crate::dir::LogDir;
 use crate::error::Error;
 use crate::index::{AbortedTxn, FileKind, SegmentFiles};
+use crate::location::{Location, pin};
 use crate::segment::Segment;
 
 /// The suffix of files that are still being written.
@@ -24,6 +26,8 @@ pub(super) const UNFINISHED: &str = ".cleaned";
 pub(super) struct Output {
     dir: LogDir,
     path: PathBuf,
+    /// Pinned during every use of the files, because the cache of open files reopens them by name.
+    location: Location,
     config: Arc<LogConfig>,
     now_ms: i64,
     /// In offset order; the last is being written. Empty once moved into the log.
@@ -37,23 +41,18 @@ pub(super) struct Output {
 const CHUNK: usize = 256 * 1024;
 
 impl Output {
-    pub(super) fn create(
-        dir: &LogDir,
-        path: &Path,
-        base: Offset,
-        config: &Arc<LogConfig>,
-        now_ms: i64,
-    ) -> Result<Output, Error> {
+    pub(super) fn create(compaction: &Compaction, base: Offset) -> Result<Output, Error> {
         let mut output = Output {
-            dir: dir.clone(),
-            path: path.to_owned(),
-            config: config.clone(),
-            now_ms,
+            dir: compaction.dir.clone(),
+            path: compaction.path.clone(),
+            location: compaction.location.clone(),
+            config: compaction.config.clone(),
+            now_ms: compaction.now_ms,
             segments: Vec::new(),
             buffer: Vec::new(),
             next_offset: base,
         };
-        output.add_segment()?;
+        pin(&compaction.location, &compaction.path).and_then(|_pinned| output.add_segment())?;
         Ok(output)
     }
 
@@ -83,6 +82,8 @@ impl Output {
         let entry = Entry::parse(&self.buffer[start..]).expect("LOG-27: the bytes just written form a batch");
         let (size, last_offset) = (entry.bytes().len(), entry.last_offset());
         let max_timestamp = entry.max_timestamp();
+        let location = self.location.clone();
+        let _pinned = pin(&location, &self.path)?;
         if !self.segments.last().is_some_and(|segment| segment.can_hold(size, last_offset)) {
             let rest = self.buffer.split_off(start);
             self.write()?;
@@ -113,6 +114,8 @@ impl Output {
     /// Completes the files without syncing them. `modified_ms` is the modification time of the last source
     /// segment, which is preserved because records without timestamps age by it.
     pub(super) fn finish(&mut self, modified_ms: i64) -> Result<(), Error> {
+        let location = self.location.clone();
+        let _pinned = pin(&location, &self.path)?;
         self.write()?;
         self.buffer = Vec::new();
         let Output { dir, path, segments, .. } = self;
@@ -131,6 +134,7 @@ impl Output {
 
     /// Returns the files that need an fsync.
     pub(super) fn files(&self) -> Result<Files, Error> {
+        let _pinned = pin(&self.location, &self.path)?;
         let each = self.segments.iter().filter(|segment| segment.size > 0).flat_map(|segment| {
             let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(&self.dir, &self.path) };
             files_of(segment).map(move |kind| Ok((files.file(kind)?, files.path_of(kind))))
@@ -158,10 +162,13 @@ pub(super) fn files_of(segment: &Segment) -> impl Iterator<Item = FileKind> + us
 
 impl Drop for Output {
     fn drop(&mut self) {
+        let location = self.location.read();
         for segment in &self.segments {
-            let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(&self.dir, &self.path) };
+            segment.close(segment.files(&self.dir, &self.path));
+            // The files of a deleted log go with its directory.
+            let Some(path) = &*location else { continue };
+            let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(&self.dir, path) };
             for kind in FileKind::ALL {
-                files.close(kind);
                 // If this fails, the next startup removes the file.
                 let _ = self.dir.disk().remove(&files.path_of(kind));
             }

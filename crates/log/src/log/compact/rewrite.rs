@@ -98,7 +98,7 @@ impl Compaction {
             }
         }
         let base = sources.first().expect("LOG-25: a group has a segment").base;
-        let mut output = Output::create(&self.dir, &self.path, base, &self.config, self.now_ms)?;
+        let mut output = Output::create(self, base)?;
         let mut transactions = std::mem::take(&mut self.transactions);
         let mut modified_ms = 0;
         for source in &sources {

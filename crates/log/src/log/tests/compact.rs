@@ -5,6 +5,7 @@ mod chunks;
 mod holes;
 mod old_formats;
 mod power;
+mod renames;
 mod transactions;
 
 use super::*;
