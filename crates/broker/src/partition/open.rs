@@ -46,6 +46,7 @@ impl Partition {
         let path = dir.log().partition_path(&name);
         let log_error = |error: Error| OpenError { path: path.clone(), error };
         let (config_of_log, closed) = (Arc::new(log_config(&config, producer_expiry_ms)), dir.closed());
+        dir.wait_for_departures();
         if !dir.holds(topic, index) {
             dir.forget_checkpoints(topic, index).map_err(log_error)?;
             dir.promote(topic, index).map_err(log_error)?;

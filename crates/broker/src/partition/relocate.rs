@@ -275,6 +275,8 @@ impl Partition {
         self.io.store(to.io().clone());
         self.summary.lock().relocation = None;
         let delay_ms = state.replica.config().file_delete_delay_ms;
+        // The old log is deleted without the partition's lock, because its disk may be stalled.
+        let _departure = from.begin_departure();
         self.dispatch_effects(state);
         // Each directory has its own replica fetchers.
         self.brokers.notify_fetcher(self);

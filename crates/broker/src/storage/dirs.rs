@@ -22,7 +22,7 @@ use ottla_log::{
     PartitionDir, RemovalReason,
 };
 use ottla_replica::{CheckpointFiles, Checkpoints, Unopened};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
 use crate::lifecycle::descriptors::DescriptorLimit;
@@ -59,6 +59,8 @@ pub(crate) struct Dir {
     damaged: Mutex<HashSet<PartitionDir>>,
     /// The future logs of partitions that are moving here.
     copies: Mutex<Copies>,
+    /// Read-locked for each partition that has moved away and whose old log still has its name here.
+    departures: RwLock<()>,
     /// Log summaries from the last clean shutdown, which speed up opening.
     closed: Mutex<Option<Arc<ClosedLogs>>>,
 }
@@ -522,6 +524,7 @@ fn open_dir(
         checkpoints: Mutex::new(checkpoints),
         unopened: Mutex::new(unopened),
         damaged: Mutex::default(),
+        departures: RwLock::default(),
         copies: Mutex::new(copies),
         doomed: Mutex::new(doomed),
         closed: Mutex::new(shutdown.and_then(|_| log.closed_logs()).map(Arc::new)),
@@ -551,6 +554,12 @@ pub(crate) fn simulated(disk: &ottla_log::fs::SimDisk) -> Arc<Dir> {
         Ok((_, Some(dir))) => Arc::new(dir),
         _ => panic!("DIRS-2 the test has made its directory"),
     }
+}
+
+/// Opens a directory whose removals are not logged, so that a test can observe them.
+#[cfg(test)]
+pub(crate) fn unobserved(path: &Path) -> Arc<Dir> {
+    Arc::new(tests::dir(path, true, 1))
 }
 
 #[cfg(test)]
@@ -589,6 +598,7 @@ mod tests {
             closed: Mutex::default(),
             unopened: Mutex::new(unopened),
             damaged: Mutex::default(),
+            departures: RwLock::default(),
         }
     }
 

@@ -85,6 +85,30 @@ fn a_partition_moves_while_it_is_written() {
 }
 
 #[test]
+fn new_partition_with_the_same_name_waits_until_the_moved_log_is_deleted() {
+    let path = tempfile::tempdir().unwrap();
+    let from = dirs::unobserved(path.path());
+    let (_path, to) = elsewhere();
+    let partition = led_in(&from, "t");
+    let relocation = begin(&partition);
+    let mut copy = new_copy(&partition, &relocation, &to);
+    catch_up(&partition, &relocation, &mut copy);
+    let (deleting, is_deleting) = std::sync::mpsc::channel();
+    from.log().observe_removals(move |_| {
+        let _ = deleting.send(());
+        // A successor that does not wait is opened now.
+        std::thread::sleep(std::time::Duration::from_millis(200));
+    });
+    let successor = std::thread::scope(|scope| {
+        scope.spawn(|| assert!(partition.replace_with_future_log(&relocation, copy, &to).unwrap().is_none()));
+        is_deleting.recv_timeout(std::time::Duration::from_secs(60)).expect("the old log is deleted");
+        led_in(&from, "t")
+    });
+    assert!(path.path().join("t-0").is_dir());
+    assert_eq!(successor.load_range().unwrap(), (0, 1));
+}
+
+#[test]
 fn future_log_is_truncated_with_its_source() {
     let (_paths, [one, two, three]) = three();
     let (_path, to) = elsewhere();

@@ -65,6 +65,17 @@ impl Dir {
         self.copies.lock().found.get(&(topic.clone(), index)).cloned()
     }
 
+    /// Keeps new logs from being opened here until the guard is dropped, so that none takes the name of a log that has moved
+    /// away before that one is deleted. It never waits for the disk.
+    pub(crate) fn begin_departure(&self) -> impl Drop {
+        self.departures.read_recursive()
+    }
+
+    /// Waits until the old logs of the partitions that have moved away are deleted.
+    pub(crate) fn wait_for_departures(&self) {
+        drop(self.departures.write());
+    }
+
     /// Makes an empty copy, durably.
     pub(crate) fn create_future_log(
         &self,
@@ -82,6 +93,7 @@ impl Dir {
 
     /// Opens a future log, recovering it fully unless it was closed cleanly.
     pub(crate) fn open_future_log(&self, name: &PartitionDir, config: Arc<LogConfig>) -> Result<Log, Error> {
+        self.wait_for_departures();
         let was_closed = self.copies.lock().unclosed.insert(name.clone());
         Ok(Log::open_tiered(&self.log, name, &OpenOptions::new(config, wall_ms(), was_closed), None)?.0)
     }
