@@ -16,7 +16,8 @@ use ottla_harness::tally::Tally;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const EXAMPLES: [&str; 2] = ["embedded-log", "replicated-state"];
 /// Crates that are neither published nor documented for users.
-pub const UNPUBLISHED: [&str; 5] = ["cluster", "ottla-harness", "ottla-sim", "ottla-system-tests", "xtask"];
+pub const UNPUBLISHED: [&str; 6] =
+    ["cluster", "ottla-basic-tests", "ottla-harness", "ottla-sim", "ottla-system-tests", "xtask"];
 /// Crates whose README programs are built but not run: they need a configuration, a cluster, the binary or
 /// input, or never exit.
 const ONLY_BUILT: [&str; 6] = ["admin", "broker", "client", "local-cluster", "ops", "record-tools"];

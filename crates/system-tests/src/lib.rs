@@ -2,7 +2,6 @@
 // Only `run` is public, so that the compiler reports unused items.
 #![allow(unreachable_pub)]
 
-mod batch;
 mod bench;
 mod certificates;
 mod chaos;
@@ -11,26 +10,21 @@ mod cluster;
 mod compat;
 mod disaster;
 mod docs;
-mod frame;
 mod fuzz;
 mod guide;
 mod issuer;
 mod it;
 mod kdc;
 mod librdkafka;
-mod peers;
-mod ports;
-mod programs;
 mod registry;
 mod releases;
 mod results;
-mod retry;
-mod server;
 mod share_members;
 mod store;
 mod word_count;
 
 use anyhow::{Result, bail};
+use ottla_basic_tests::{batch, frame, peers, ports, programs, retry, server};
 use ottla_harness::{build, dist, fixtures, install, machine, process, schema, tally};
 
 /// Runs the command that `words` name.

@@ -22,6 +22,10 @@ use stages::{Action, Build, MERGED, STAGES, Stage};
 /// The start of the port range of each stage that runs at the same time.
 const FIRST_PORTS: [u16; 3] = [20_000, 23_000, 26_000];
 
+/// The arguments of `cargo build` for the test command. The stage `unit` then has nothing left to compile.
+const TESTS: &[&str] =
+    &["--workspace", "--exclude", system_tests::PACKAGE, "--bins", "--tests", "--examples"];
+
 /// Runs the stages of one tier.
 pub fn run(tier: Tier) -> Result<()> {
     let start = Instant::now();
@@ -63,6 +67,7 @@ pub fn execute(name: &str) -> Result<()> {
     }
     match stage.action {
         Action::Function(run) => run(),
+        Action::BasicTests => system_tests::run_basic(),
         Action::SystemTests(lines) => {
             // Every command runs, and the first error is the result.
             let results: Vec<Result<()>> = lines.iter().map(|line| system_tests::run_line(line)).collect();
@@ -84,27 +89,19 @@ fn find(name: &str) -> Result<&'static Stage> {
     stage.with_context(|| format!("unknown stage '{name}'; choose one of {}", names().join(", ")))
 }
 
-/// Turns off incremental compilation and debug information, unless the caller has set them. Both slow down a build of the whole
-/// workspace, and a panic names its line without them.
-fn with_build_defaults(command: &mut Command) -> &mut Command {
-    let defaults = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
-    command.envs(defaults.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()))
-}
-
 fn prepare(build: Build) -> Result<()> {
-    const SYSTEM_TESTS: &[&str] = &["--package", system_tests::PACKAGE];
     let commands: &[&[&str]] = match build {
         Build::Nothing => &[],
-        // The same packages and features as `cargo test --workspace`, which then has nothing left to compile.
-        Build::Workspace => &[&["--workspace", "--bins", "--tests", "--examples"]],
+        Build::Tests => &[TESTS],
+        Build::SystemTests => &[TESTS, system_tests::SELECTION],
         // The hosted workflow builds the binary once for all of its jobs.
-        Build::Release if build::is_prebuilt() && build::profile() == "release" => &[SYSTEM_TESTS],
-        Build::Release => &[SYSTEM_TESTS, &["--release", "--package", "ottla-server"]],
+        Build::Release if build::is_prebuilt() && build::profile() == "release" => &[system_tests::SELECTION],
+        Build::Release => &[system_tests::SELECTION, &["--release", "--package", "ottla-server"]],
     };
     for arguments in commands {
         let start = Instant::now();
         println!("=== cargo build {}", arguments.join(" "));
-        process::stream(with_build_defaults(&mut process::cargo()).arg("build").args(*arguments))?;
+        process::stream(process::cargo().arg("build").args(*arguments))?;
         println!("built in {} s", start.elapsed().as_secs());
     }
     Ok(())
@@ -113,7 +110,7 @@ fn prepare(build: Build) -> Result<()> {
 fn run_side_by_side(tier: Tier, results: &Results, resume: bool) -> Result<Vec<Outcome>> {
     let is_open = |stage: &&Stage| stage.tier == tier && !(resume && results.has_passed(stage.name));
     let stages: Vec<&Stage> = STAGES.iter().filter(is_open).collect();
-    for build in [Build::Release, Build::Workspace] {
+    for build in [Build::Release, Build::SystemTests, Build::Tests] {
         if stages.iter().any(|stage| stage.build == build) {
             prepare(build)?;
         }
@@ -155,11 +152,11 @@ fn spawn(stage: &Stage, first_port: Option<u16>, results: &Results) -> Result<Ou
     }
     match stage.build {
         Build::Nothing => command.env_remove(build::PREBUILT),
-        Build::Workspace => command.env(build::PREBUILT, "dev"),
+        Build::Tests | Build::SystemTests => command.env(build::PREBUILT, "dev"),
         Build::Release => command.env(build::PREBUILT, "release"),
     };
     command.envs(first_port.map(|port| (process::PORT_BASE, port.to_string())));
-    with_build_defaults(&mut command).args(["ci", "--execute", stage.name]);
+    command.args(["ci", "--execute", stage.name]);
     println!("=== {} started", stage.name);
     let start = Instant::now();
     let (mut child, lines) = pool::spawn_merged(command)?;

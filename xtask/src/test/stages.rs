@@ -36,8 +36,10 @@ impl Tier {
 pub enum Build {
     /// None: the stage compiles what it needs.
     Nothing,
-    /// Every binary, test and example of the workspace in the `dev` profile.
-    Workspace,
+    /// Every binary, test and example in the `dev` profile, except for the package of the system tests.
+    Tests,
+    /// The same, and the system tests.
+    SystemTests,
     /// The system tests, and an `ottla` binary in the `release` profile.
     Release,
 }
@@ -45,6 +47,8 @@ pub enum Build {
 /// The work of a stage.
 pub enum Action {
     Function(fn() -> Result<()>),
+    /// The basic system tests, which are a program of their own.
+    BasicTests,
     /// Command lines of the system tests. `KEY=VALUE` words at the start set environment variables.
     SystemTests(&'static [&'static str]),
 }
@@ -57,7 +61,7 @@ const fn compute(name: &'static str, tier: Tier, run: fn() -> Result<()>) -> Sta
 }
 
 const fn system(name: &'static str, tier: Tier, commands: &'static [&'static str]) -> Stage {
-    let build = if matches!(tier, Tier::Long) { Build::Release } else { Build::Workspace };
+    let build = if matches!(tier, Tier::Long) { Build::Release } else { Build::SystemTests };
     Stage { name, tier, build, needs: &[], action: Action::SystemTests(commands) }
 }
 
@@ -75,11 +79,10 @@ impl Stage {
 pub const STAGES: &[Stage] = {
     use Tier::{Gate, Long, Test};
     &[
-        compute("unit", Test, unit::workspace).after(Build::Workspace),
-        system("it", Test, &["it --set basic"]),
+        compute("unit", Test, unit::workspace).after(Build::Tests),
+        Stage { name: "it", tier: Test, build: Build::Tests, needs: &[], action: Action::BasicTests },
+        compute("sim", Test, sim::short).after(Build::Tests),
         compute("tidy", Test, checks::tidy),
-        compute("lint", Test, checks::lint),
-        compute("sim", Test, sim::short).after(Build::Workspace),
         compute("promise", Gate, promise::run),
         system("it-clusters", Gate, &["it --set clusters"]),
         system(
@@ -99,6 +102,8 @@ pub const STAGES: &[Stage] = {
         system("it-features", Gate, &["it --set features"]),
         system("console", Gate, &["it --set console"]),
         system("chaos", Gate, &["chaos --short"]),
+        compute("lint", Gate, checks::lint),
+        compute("checkers", Gate, unit::system_tests).after(Build::SystemTests),
         compute("sim-long", Long, sim::long),
         system("it-long", Long, &["it --set long"]),
         system("deployment", Long, &["it --set deployment"]),

@@ -12,19 +12,29 @@ use ottla_harness::tally::Tally;
 use serde_json::Value;
 
 use super::pool;
+use crate::system_tests;
 
 /// How many executables run at once. Many tests wait for nodes and timers, so this exceeds a small machine's cores.
 const EXECUTABLES: usize = 3;
 /// A test hangs if it is still running this long after the test harness has reported it as slow, which it does after 60 s.
 const LIMIT: Duration = Duration::from_secs(540);
 
-/// Runs the tests and the documentation examples of the workspace.
+/// Runs the tests and the documentation examples of every package but the system tests.
 pub fn workspace() -> Result<()> {
+    let packages = ["--workspace", "--exclude", system_tests::PACKAGE];
     let mut doc = process::cargo();
-    doc.args(["test", "--workspace", "--doc", "--no-fail-fast"]);
+    doc.args(["test", "--doc", "--no-fail-fast"]).args(packages);
     let mut all = vec![("documentation examples".to_owned(), doc)];
-    all.extend(executables(&["--workspace"], None)?);
+    all.extend(executables(&packages, None)?);
     run("unit", all)
+}
+
+/// Runs the tests of the system tests' own code, such as the checker of chaos histories.
+pub fn system_tests() -> Result<()> {
+    // With the whole workspace selected, the dependencies have the features with which they are built already.
+    let mut all = executables(&["--workspace"], None)?;
+    all.retain(|(name, _)| name.starts_with("crates/system-tests/"));
+    run("checkers", all)
 }
 
 /// Runs the tests that these arguments of `cargo test` select, and whose names contain `word`.

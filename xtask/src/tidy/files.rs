@@ -28,6 +28,7 @@ const FILES: &[&str] = &[
     "server",
     "local-cluster",
     "harness",
+    "basic-tests",
     "system-tests",
     "testing",
 ];

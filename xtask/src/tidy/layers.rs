@@ -173,13 +173,16 @@ const RULES: &[CrateRule] = &[
 ];
 
 /// Packages outside the layers. Except for [`LOCAL_CLUSTER`], no layered crate may depend on them.
-const UNLAYERED: &[&str] = &["xtask", "ottla-sim", HARNESS, SYSTEM_TESTS, LOCAL_CLUSTER];
+const UNLAYERED: &[&str] = &["xtask", "ottla-sim", HARNESS, BASIC_TESTS, SYSTEM_TESTS, LOCAL_CLUSTER];
 
 /// Code shared by `xtask` and the system tests.
 const HARNESS: &str = "ottla-harness";
 
 /// The black-box tests of the binary. `cargo xtask` runs them, and they link no layered crate.
 const SYSTEM_TESTS: &str = "ottla-system-tests";
+
+/// The black-box tests of the test command, and the nodes and clients that [`SYSTEM_TESTS`] uses too.
+const BASIC_TESTS: &str = "ottla-basic-tests";
 
 /// Also outside the layers. It supervises the processes of `ottla dev`, and the examples use it too.
 const LOCAL_CLUSTER: &str = "ottla-local-cluster";
@@ -204,7 +207,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
             "ottla-server",
         ],
     ),
-    ("anyhow", &["ottla-server", "ottla-sim", LOCAL_CLUSTER, HARNESS, SYSTEM_TESTS, "xtask"]),
+    ("anyhow", &["ottla-server", "ottla-sim", LOCAL_CLUSTER, HARNESS, BASIC_TESTS, SYSTEM_TESTS, "xtask"]),
     ("memmap2", &["ottla-log"]),
     ("clap", &["ottla-tools", "ottla-server", "ottla-sim"]),
     ("tracing-subscriber", &["ottla-server"]),
@@ -267,7 +270,12 @@ fn check_internal(from: &str, to: &str, kind: &str, example: bool) -> Option<Str
     if from == "ottla-sim" && RULES.iter().any(|rule| rule.name == to && rule.layer <= 3) {
         return None;
     }
-    if matches!((from, to), ("xtask" | SYSTEM_TESTS, HARNESS) | (SYSTEM_TESTS, LOCAL_CLUSTER)) {
+    if matches!(
+        (from, to),
+        ("xtask", HARNESS)
+            | (BASIC_TESTS | SYSTEM_TESTS, HARNESS | LOCAL_CLUSTER)
+            | (SYSTEM_TESTS, BASIC_TESTS)
+    ) {
         return None;
     }
     if UNLAYERED.contains(&from) {

@@ -8,7 +8,8 @@ use super::{Finding, Source};
 type Module = (&'static str, &'static [&'static str]);
 
 /// The crates whose modules are ordered.
-const CRATES: &[(&str, &[Module])] = &[("crates/broker", BROKER), ("crates/system-tests", SYSTEM_TESTS)];
+const CRATES: &[(&str, &[Module])] =
+    &[("crates/broker", BROKER), ("crates/basic-tests", SYSTEM_TESTS), ("crates/system-tests", SYSTEM_TESTS)];
 
 /// The broker's modules, from the foundations through state and cluster communication to request handling and
 /// node assembly. `docs/CODE.md` describes each.
@@ -188,6 +189,8 @@ const SYSTEM_TESTS: &[Module] = &[
     ("kdc", &["machine", "ports", "process", "retry"]),
     ("librdkafka", &["machine", "process"]),
     ("server", &["build", "frame", "peers", "ports", "process"]),
+    ("entry", &[]),
+    ("commands", &["dist", "process", "server"]),
     ("cluster", &["batch", "frame", "machine", "peers", "process", "retry", "server"]),
     ("programs", &["install", "machine", "peers", "process", "retry"]),
     ("word_count", &["peers", "programs"]),
@@ -218,6 +221,7 @@ const SUPPORT: &[&str] = &[
     "certificates",
     "clients",
     "cluster",
+    "commands",
     "disaster",
     "dist",
     "fixtures",

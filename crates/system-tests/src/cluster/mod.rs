@@ -1,10 +1,8 @@
-//! Multi-node clusters of Apache Kafka or Ottla: their processes, wire requests to them, and the ledger of
-//! acknowledged records.
+//! Multi-node clusters of Apache Kafka or Ottla: their networks, and the ledger and checker of acknowledged records.
 
 pub mod bridge;
 pub mod checker;
 pub mod coordinators;
 pub mod ledger;
-pub mod nodes;
-pub mod rig;
-pub mod wire;
+
+pub use ottla_basic_tests::cluster::{mounted, nodes, rig, topic, wire};

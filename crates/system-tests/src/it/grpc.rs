@@ -7,8 +7,19 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::Background;
+use super::ops::node_with_records;
 use crate::machine::Need;
+use crate::server::System;
+use crate::tally::Tally;
 use crate::{batch, process};
+
+/// Runs the group `grpc`.
+pub fn run(tally: &mut Tally, _: System) {
+    tally.check("gRPC: health, reflection, and the cluster as it changes", || {
+        let (server, port) = node_with_records("it-grpc")?;
+        open(server.site.port, port)
+    });
+}
 
 /// Starts `watch.py` with these options. `name` distinguishes concurrent watchers.
 fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
@@ -22,7 +33,7 @@ fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
 }
 
 /// Tests health, reflection and the cluster watch on a node without authentication.
-pub(super) fn open(at: u16, port: u16) -> Result<()> {
+fn open(at: u16, port: u16) -> Result<()> {
     let mut sees = watch(port, "open", &[])?;
     sees.until("that was change 1\n")?;
     let text = sees.text();

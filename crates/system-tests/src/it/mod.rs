@@ -1,7 +1,6 @@
-//! `cargo xtask it`: end-to-end tests of processes, directories, scripts, messages and malformed network
-//! input. They run against the release tree that `dist` lays out.
+//! `cargo xtask it`: end-to-end tests of features, clusters, packages and tutorials, and the sets that they form. They run
+//! against the release tree that `dist` lays out. The groups of the set `basic` are in `ottla-basic-tests`.
 
-mod batches;
 mod cases;
 pub mod cluster;
 mod compacted;
@@ -11,11 +10,8 @@ mod console;
 mod console_registry;
 mod consumer_groups;
 mod cruise_control;
-mod dev;
-mod directories;
 mod disaster;
 mod fixtures;
-mod frames;
 mod grpc;
 mod images;
 mod isolation;
@@ -23,73 +19,44 @@ mod kerberos;
 mod kubernetes;
 mod logins;
 mod logs;
-mod misuse;
 mod monitoring;
 mod nodes;
 mod oauth;
 mod opa;
-mod ops;
 mod packages;
 mod quotas;
-mod recovery;
 mod registry;
 mod registry_security;
-mod released;
 mod revocation;
-mod schema_commands;
-mod scripts;
 mod security;
 mod seeds;
 mod share_groups;
-mod start;
-mod storage;
 mod streams_groups;
 mod strimzi_quotas;
 mod telemetry;
-mod tier_repair;
-mod tier_tools;
 mod tiered;
 mod transcript;
 mod upgrade;
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
-
 use anyhow::{Context, Result, bail, ensure};
+use ottla_basic_tests::commands::{
+    Background, LIMIT, config, contents, own_config, run_command, run_ok, script,
+};
+use ottla_basic_tests::it::{self as basic, Group, directories, ops, recovery, scripts, tier_tools};
 
 use crate::batch;
 use crate::dist;
 use crate::machine::{self, Need};
-use crate::process::{self, KillOnDrop, Output, scratch};
+use crate::process::scratch;
 use crate::programs::expect_failure;
-use crate::server::{Server, Site, System, no_panic};
+use crate::server::{System, no_panic};
 use crate::tally::Tally;
 
 pub use seeds::relay;
 
-/// Hang guard for one Ottla command or its effects, allowing for a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
-
-type Group = fn(&mut Tally) -> Result<()>;
-const GROUPS: &[(&str, Group)] = &[
-    ("storage", storage::run),
-    ("start", start::run),
-    ("scripts", scripts::run),
+/// The groups that test only Ottla, apart from the basic ones.
+const GROUPS: &[Group] = &[
     ("packages", packages::run),
-    ("dev", dev::run),
-    ("tier-tools", tier_tools::run),
-    ("schema-commands", schema_commands::run),
-    ("recovery", recovery::run),
-    ("released", released::run),
-    ("directories", directories::run),
-    ("misuse", misuse::run),
-    ("ops", ops::run),
-    ("frames", |tally| on_a_node(tally, System::Ottla, "frames", frames::run)),
-    ("batches", |tally| on_a_node(tally, System::Ottla, "batches", batches::run)),
     ("cluster-dev", |tally| {
         cluster::dev(tally);
         Ok(())
@@ -111,7 +78,7 @@ const KCAT: &[Need] = &[Need::Kcat];
 
 const CLUSTERS: &[ClusterGroup] = &[
     group("as-root", as_root, &[Need::Mount]),
-    group("grpc", ops::run_grpc, &[Need::Python]),
+    group("grpc", grpc::run, &[Need::Python]),
     group("compaction", compaction::run, KCAT),
     group("compaction-clients", compacted::clients, compacted::CLIENTS_NEED),
     group("compaction-programs", compacted::programs, compacted::PROGRAMS_NEED),
@@ -183,26 +150,8 @@ fn as_root(tally: &mut Tally, _: System) {
     tally.check("as a user who owns nothing of the tree", scripts::as_any_user);
 }
 
-/// The groups of each test stage. Every group is in exactly one set.
+/// The groups of each test stage. Every group but the basic ones is in exactly one set.
 const SETS: &[(&str, &[&str])] = &[
-    (
-        "basic",
-        &[
-            "storage",
-            "start",
-            "scripts",
-            "dev",
-            "tier-tools",
-            "schema-commands",
-            "recovery",
-            "released",
-            "directories",
-            "misuse",
-            "ops",
-            "frames",
-            "batches",
-        ],
-    ),
     (
         "features",
         &["as-root", "grpc", "compaction", "security", "consumer-groups", "registry", "disaster-recovery"],
@@ -277,16 +226,22 @@ pub fn run_sets(sets: &[&str]) -> Result<()> {
     dist::lay_out()?;
     let mut tally = Tally::new("it");
     for set in sets {
-        let names: Vec<&str> = SETS.iter().map(|(name, _)| *name).collect();
-        let (_, groups) = SETS
-            .iter()
-            .find(|(name, _)| name == set)
-            .with_context(|| format!("unknown set '{set}'; choose one of {}", names.join(", ")))?;
-        for group in groups.iter().filter(|group| !machine::skip_unless(group, needs_of(group))) {
+        for group in groups_of(set)?.iter().filter(|group| !machine::skip_unless(group, needs_of(group))) {
             run_into(&mut tally, group);
         }
     }
     tally.close()
+}
+
+fn groups_of(set: &str) -> Result<Vec<&'static str>> {
+    if set == "basic" {
+        return Ok(basic::GROUPS.iter().map(|(name, _)| *name).collect());
+    }
+    let Some((_, groups)) = SETS.iter().find(|(name, _)| *name == set) else {
+        let names: Vec<&str> = SETS.iter().map(|(name, _)| *name).collect();
+        bail!("unknown set '{set}'; choose one of basic, {}", names.join(", "));
+    };
+    Ok(groups.to_vec())
 }
 
 /// Runs one group, or only its checks with `word` in their names.
@@ -303,7 +258,12 @@ pub fn run_group(name: &str, word: Option<&str>) -> Result<()> {
 }
 
 fn group_names() -> Vec<&'static str> {
-    GROUPS.iter().map(|(name, _)| *name).chain(CLUSTERS.iter().map(|group| group.name)).collect()
+    basic::GROUPS
+        .iter()
+        .chain(GROUPS)
+        .map(|(name, _)| *name)
+        .chain(CLUSTERS.iter().map(|group| group.name))
+        .collect()
 }
 
 fn needs_of(name: &str) -> &'static [Need] {
@@ -315,13 +275,11 @@ fn needs_of(name: &str) -> &'static [Need] {
 }
 
 fn run_into(tally: &mut Tally, name: &str) {
-    println!("-- {name}");
     if let Some(group) = CLUSTERS.iter().find(|group| group.name == name) {
+        println!("-- {name}");
         (group.run)(tally, System::Ottla);
-    } else if let Some((_, run)) = GROUPS.iter().find(|(group, _)| *group == name)
-        && let Err(error) = run(tally)
-    {
-        tally.note(&format!("{name}: the group as a whole"), Err(error));
+    } else if let Some(group) = basic::GROUPS.iter().chain(GROUPS).find(|(group, _)| *group == name) {
+        basic::run_group(tally, group);
     }
 }
 
@@ -335,144 +293,8 @@ pub fn prove_on_apache(only: Option<&str>, word: Option<&str>) -> Result<()> {
         (group.run)(&mut tally, System::Apache);
         return tally.close();
     }
-    on_a_node(&mut tally, System::Apache, "frames-apache", frames::run)?;
-    on_a_node(&mut tally, System::Apache, "batches-apache", batches::run)?;
+    basic::prove_on_apache(&mut tally)?;
     tally.close()
-}
-
-fn on_a_node(
-    tally: &mut Tally,
-    system: System,
-    name: &str,
-    group: fn(&mut Tally, &mut Server) -> Result<()>,
-) -> Result<()> {
-    let site = Site::fresh(&format!("it-{name}"))?.with("message.max.bytes", "8000000");
-    let mut server = Server::start(system, &site)?;
-    group(tally, &mut server)?;
-    let alive = server.alive();
-    tally.note("the node is still running", if alive { Ok(()) } else { bail_dead(&server) });
-    tally.note("no panic in its log", no_panic(&server.log()));
-    Ok(())
-}
-
-fn bail_dead(server: &Server) -> Result<()> {
-    bail!("the node exited; its last log lines:\n{}", process::last_lines(&server.log(), 15))
-}
-
-// ---- helpers for the groups
-
-/// A script of the release tree.
-fn script(name: &str) -> Command {
-    let mut command = Command::new(dist::tree().join("bin").join(name));
-    command.env_remove("LOG_DIR");
-    command
-}
-
-/// Runs a command and returns its output, whatever the exit status.
-fn run_command(command: &mut Command) -> Result<Output> {
-    process::capture(command, LIMIT)
-}
-
-/// Runs a command that must succeed, and returns its standard output.
-fn run_ok(command: &mut Command) -> Result<String> {
-    process::checked(command, LIMIT)
-}
-
-/// Writes a copy of the default configuration with these properties overridden.
-fn config(dir: &Path, changes: &[(&str, &str)]) -> Result<PathBuf> {
-    let stock = fs::read_to_string(dist::tree().join("config/kraft/server.properties"))?;
-    let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
-    let changed: Vec<&str> = changes.iter().map(|(key, _)| *key).collect();
-    let mut lines: Vec<String> =
-        stock.lines().filter(|line| !changed.contains(&key(line).as_str())).map(str::to_owned).collect();
-    lines.extend(changes.iter().map(|(key, value)| format!("{key}={value}")));
-    let file = dir.join("server.properties");
-    fs::write(&file, lines.join("\n") + "\n")?;
-    Ok(file)
-}
-
-/// Writes the default configuration with the given ports and node id, and a log directory in `dir`.
-fn own_config(dir: &Path, node: u16, ports: [u16; 2]) -> Result<PathBuf> {
-    let data = dir.join("data").display().to_string();
-    config(
-        dir,
-        &[
-            ("node.id", &node.to_string()),
-            ("controller.quorum.voters", &format!("{node}@localhost:{}", ports[1])),
-            ("listeners", &format!("PLAINTEXT://:{},CONTROLLER://:{}", ports[0], ports[1])),
-            ("advertised.listeners", &format!("PLAINTEXT://localhost:{}", ports[0])),
-            ("log.dirs", &data),
-        ],
-    )
-}
-
-/// A process in the background whose output goes to a file.
-struct Background {
-    child: KillOnDrop,
-    log: PathBuf,
-}
-
-impl Background {
-    fn spawn(command: &mut Command, log: PathBuf) -> Result<Background> {
-        Background::with_input(command, Stdio::null(), log)
-    }
-
-    fn with_input(command: &mut Command, input: Stdio, log: PathBuf) -> Result<Background> {
-        let file = File::create(&log)?;
-        command.stdin(input).stdout(file.try_clone()?).stderr(file);
-        let child = KillOnDrop(command.spawn().with_context(|| process::shown(command))?);
-        Ok(Background { child, log })
-    }
-
-    fn text(&self) -> String {
-        process::read_log(&self.log)
-    }
-
-    /// Waits until the output contains `word`. Fails if the process exits first.
-    fn until(&mut self, word: &str) -> Result<()> {
-        let start = Instant::now();
-        while !self.text().contains(word) {
-            if let Some(status) = self.child.try_wait()? {
-                // It may have printed the word just before it exited.
-                ensure!(
-                    self.text().contains(word),
-                    "the process exited ({status}) without printing `{word}`:\n{}",
-                    self.text()
-                );
-                break;
-            }
-            ensure!(start.elapsed() < LIMIT, "no `{word}` within {} s:\n{}", LIMIT.as_secs(), self.text());
-            thread::sleep(Duration::from_millis(5));
-        }
-        Ok(())
-    }
-
-    /// Sends the signal and returns the output. The process must exit with status 0.
-    fn end(mut self, signal: &str) -> Result<String> {
-        process::signal(self.child.id(), signal);
-        let status = process::wait(&mut self.child, LIMIT)?;
-        let status =
-            status.with_context(|| format!("still there {} s after SIG{signal}", LIMIT.as_secs()))?;
-        ensure!(status.success(), "the process exited with {status} after SIG{signal}:\n{}", self.text());
-        no_panic(&self.text())?;
-        Ok(self.text())
-    }
-}
-
-/// Returns the contents of every file under a directory, for checking that nothing changed.
-fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut all = BTreeMap::new();
-    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            all.extend(contents(&path));
-            all.insert(path, Vec::new());
-        } else {
-            let bytes = fs::read(&path).unwrap_or_default();
-            all.insert(path, bytes);
-        }
-    }
-    all
 }
 
 #[cfg(test)]
@@ -480,14 +302,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_basic_set_needs_no_outside_program() {
-        assert_eq!(SETS[0].0, "basic");
-        assert!(SETS[0].1.iter().all(|group| needs_of(group).is_empty()));
-    }
-
-    #[test]
     fn every_group_is_in_exactly_one_set() {
         let mut listed: Vec<&str> = SETS.iter().flat_map(|(_, groups)| groups.iter().copied()).collect();
+        listed.extend(groups_of("basic").unwrap());
         let mut defined = group_names();
         listed.sort_unstable();
         defined.sort_unstable();

@@ -8,7 +8,6 @@ mod dev;
 pub mod disks;
 pub mod full_disk;
 pub mod history;
-pub mod mounted;
 pub mod networks;
 pub mod standalone;
 pub mod strangers;
@@ -21,7 +20,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use crate::batch;
-pub(super) use crate::cluster::{ledger, nodes, wire};
+pub(super) use crate::cluster::{ledger, mounted, nodes, wire};
 use crate::programs;
 use crate::server::System;
 use crate::tally::Tally;

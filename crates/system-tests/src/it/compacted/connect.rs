@@ -50,7 +50,7 @@ pub fn run(system: System, site: &Site) -> Result<()> {
         }
         connect.all_lines_come_out().with_context(|| format!("life {life} of the worker"))?;
         // A clean shutdown commits the offsets, so no line is duplicated.
-        worker.end_of_java()?;
+        stop_worker(worker)?;
         for topic in TOPICS {
             stays_below(site, topic, 3 * SEGMENT_BYTES)?;
         }
@@ -124,13 +124,11 @@ impl Connect<'_> {
     }
 }
 
-impl Background {
-    /// Sends SIGTERM. A JVM that shuts down cleanly exits with status 143.
-    fn end_of_java(mut self) -> Result<()> {
-        crate::process::signal(self.child.id(), "TERM");
-        let status = crate::process::wait(&mut self.child, TIMEOUT)?;
-        let status = status.context("the worker does not end")?;
-        ensure!(status.code() == Some(143), "the worker ended with {status}:\n{}", self.text());
-        Ok(())
-    }
+/// Sends SIGTERM. A JVM that shuts down cleanly exits with status 143.
+fn stop_worker(mut worker: Background) -> Result<()> {
+    crate::process::signal(worker.child.id(), "TERM");
+    let status = crate::process::wait(&mut worker.child, TIMEOUT)?;
+    let status = status.context("the worker does not end")?;
+    ensure!(status.code() == Some(143), "the worker ended with {status}:\n{}", worker.text());
+    Ok(())
 }

@@ -13,12 +13,12 @@ mod operations;
 mod outages;
 mod reads;
 mod replicas;
-pub(super) mod topic;
 
 use std::path::Path;
 
 use anyhow::Result;
 
+use crate::cluster::topic;
 use crate::machine::Need;
 use crate::process::scratch;
 use crate::server::System;

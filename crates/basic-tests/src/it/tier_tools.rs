@@ -27,7 +27,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
 }
 
 /// Checks the tools against a running broker of either implementation whose tiered partitions all have offloaded data.
-pub(super) fn check_offloaded(bootstrap: &str, properties: &Path) -> Result<()> {
+pub fn check_offloaded(bootstrap: &str, properties: &Path) -> Result<()> {
     let ottla = |line: &str| {
         let mut command = Command::new(binary());
         command

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+use super::LIMIT;
 use super::batch::{self, Batch, record};
 use super::batches::of_zeros;
 use super::cluster::nodes::{Nodes, Shape, Voters};
-use super::{LIMIT, grpc};
 use crate::retry::retry;
 use crate::server::{Server, Site, System, private_mib};
 use crate::tally::Tally;
@@ -20,7 +20,7 @@ use crate::{frame, process};
 const MARKUP: &str = "<script>alert(1)</script>";
 
 /// Starts a node with four records in the topic `letters`, and returns it with its operations port.
-fn node_with_records(name: &str) -> Result<(Server, u16)> {
+pub fn node_with_records(name: &str) -> Result<(Server, u16)> {
     let site = Site::fresh(name)?.with("ottla.ops.listener", "127.0.0.1:0");
     let server = Server::start(System::Ottla, &site)?;
     let port = logged_port(&server.log()).context("the log does not contain the operations port")?;
@@ -48,42 +48,34 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
-/// Runs the group `grpc`, whose client is written in Python.
-pub fn run_grpc(tally: &mut Tally, _: System) {
-    tally.check("gRPC: health, reflection, and the cluster as it changes", || {
-        let (server, port) = node_with_records("it-grpc")?;
-        grpc::open(server.site.port, port)
-    });
-}
-
 /// Returns the last operations port that the node logged.
-pub(super) fn logged_port(log: &str) -> Option<u16> {
+pub fn logged_port(log: &str) -> Option<u16> {
     let line =
         log.lines().rev().find_map(|line| Some(line.split_once("metrics and health at http://")?.1))?;
     line.split_once('/')?.0.rsplit_once(':')?.1.parse().ok()
 }
 
 /// An HTTP response.
-pub(super) struct HttpResponse {
-    pub(super) status: u16,
-    pub(super) head: String,
-    pub(super) body: String,
+pub struct HttpResponse {
+    pub status: u16,
+    pub head: String,
+    pub body: String,
 }
 
 impl HttpResponse {
-    pub(super) fn ok(self) -> Result<HttpResponse> {
+    pub fn ok(self) -> Result<HttpResponse> {
         ensure!(self.status == 200, "{}: {}", self.status, self.body);
         Ok(self)
     }
 
-    pub(super) fn json(self) -> Result<Value> {
+    pub fn json(self) -> Result<Value> {
         let answer = self.ok()?;
         ensure!(answer.head.contains("content-type: application/json"), "{}", answer.head);
         serde_json::from_str(&answer.body).with_context(|| answer.body.clone())
     }
 }
 
-pub(super) fn send(port: u16, request: &str) -> Result<HttpResponse> {
+pub fn send(port: u16, request: &str) -> Result<HttpResponse> {
     let mut stream = frame::connect(port, LIMIT)?;
     stream.write_all(request.as_bytes())?;
     let mut bytes = Vec::new();
@@ -94,7 +86,7 @@ pub(super) fn send(port: u16, request: &str) -> Result<HttpResponse> {
     Ok(HttpResponse { status, head: head.to_lowercase(), body: body.to_owned() })
 }
 
-pub(super) fn get(port: u16, target: &str) -> Result<HttpResponse> {
+pub fn get(port: u16, target: &str) -> Result<HttpResponse> {
     send(port, &format!("GET {target} HTTP/1.1\r\nHost: localhost:{port}\r\nConnection: close\r\n\r\n"))
 }
 
@@ -111,7 +103,7 @@ fn health(port: u16) -> Result<()> {
 
 /// Sums the series that have at least the labels in `selector`, such as `name{topic="t"}`. Without labels, it
 /// selects only the series that has none.
-pub(super) fn metric(text: &str, selector: &str) -> Result<f64> {
+pub fn metric(text: &str, selector: &str) -> Result<f64> {
     fn parts(series: &str) -> (&str, Vec<&str>) {
         let (name, labels) = series.split_once('{').unwrap_or((series, ""));
         (name, labels.trim_end_matches('}').split_terminator(',').collect())

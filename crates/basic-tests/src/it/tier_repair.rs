@@ -8,11 +8,11 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::tiered::topic::{OFFLOAD, SEGMENT_BATCHES, SMALL_SEGMENTS, TIERED, Topic};
 use super::{contents, expect_failure, run_command, run_ok, scratch};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::rig::client::partition::{EARLIEST, LATEST, ReadOptions};
 use crate::cluster::rig::wait_for;
+use crate::cluster::topic::{OFFLOAD, SEGMENT_BATCHES, SMALL_SEGMENTS, TIERED, Topic};
 use crate::server::{System, binary};
 use crate::tally::Tally;
 

@@ -168,7 +168,7 @@ fn lost() -> Result<()> {
 }
 
 /// Returns whether `dir` has a non-empty future log of `topic`, which means that a move is in progress.
-pub(super) fn is_growing(dir: &Path, topic: &str) -> bool {
+pub fn is_growing(dir: &Path, topic: &str) -> bool {
     let is_copy = |name: &str| name.starts_with(&format!("{topic}-")) && name.ends_with("-future");
     let copies = fs::read_dir(dir).into_iter().flatten().flatten();
     let mut copies = copies.filter(|entry| is_copy(&entry.file_name().to_string_lossy()));

@@ -118,7 +118,7 @@ fn metadata() -> Result<()> {
 
 /// Fills a small tmpfs with records. Without permission to mount, only the log crate's simulated disk covers
 /// this case.
-pub(super) fn full() -> Result<()> {
+pub fn full() -> Result<()> {
     let dir = super::scratch("full")?;
     let data = dir.join("data");
     fs::create_dir_all(&data)?;

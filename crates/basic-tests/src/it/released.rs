@@ -30,7 +30,7 @@ fn open(format: &str) -> Result<()> {
     let data = nodes.node(1).data();
     let dir = data.parent().context("no node directory")?;
     fs::remove_dir_all(&data)?;
-    let archive = process::root().join(format!("crates/system-tests/released/format-{format}.tar.gz"));
+    let archive = process::root().join(format!("crates/basic-tests/released/format-{format}.tar.gz"));
     run_ok(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir))?;
     let (node, [.., sasl_port]) = (nodes.node(1), free_ports::<3>()?);
     let settings = fs::read_to_string(dir.join("settings.properties"))?

@@ -62,7 +62,7 @@ fn anywhere() -> Result<()> {
     Ok(())
 }
 
-pub(super) fn as_any_user() -> Result<()> {
+pub fn as_any_user() -> Result<()> {
     let base = std::env::temp_dir().join(format!("ottla-it-{}", std::process::id()));
     let _guard = Removed(base.clone());
     let tree = base.join("kafka");
