@@ -22,10 +22,11 @@ use kept::{KEPT, Kept};
 use names::Names;
 
 /// The commits whose public API is promised, each with its accepted differences.
-const RELEASES: [(&str, &[Kept]); 3] = [
+const RELEASES: [(&str, &[Kept]); 4] = [
     ("3255317872583f083b90ef19c95e4de044e3ba4f", KEPT),
     (LAST_WITH_EXHAUSTIVE_TYPES, &[]),
     ("136d9fea35dd1c3f3b0692d07dcf0c9113ea7c75", &[]),
+    ("8cff6c9a999a54b23639e1c745c3885e45ccc318", &[]),
 ];
 /// Every public type that is newer than this release must be able to grow, whether or not a later one has it.
 const LAST_WITH_EXHAUSTIVE_TYPES: &str = "14cc7824040ebd6192cffd5e020c0e1d021d11f4";

@@ -3,7 +3,7 @@
 
 Needs confluent-kafka and OpenSSL. See README.md.
 """
-import glob, os, socket, struct, subprocess, sys, tarfile, tempfile, time
+import glob, json, os, socket, struct, subprocess, sys, tarfile, tempfile, time, urllib.request
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 RELEASE, FORMAT = os.path.abspath(sys.argv[1]), sys.argv[2]
 PORT = int(sys.argv[3]) if len(sys.argv) > 3 else 9092
 IS_TIERED, IS_FULL = int(FORMAT.removesuffix("-full")) >= 3, FORMAT.endswith("-full")
+HAS_COPIES = int(FORMAT.removesuffix("-full")) >= 4
 FOREVER_MS = 10**14
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 CLIENT = {"bootstrap.servers": f"localhost:{PORT}", "log_level": 0}
@@ -40,6 +41,8 @@ if IS_TIERED:
         "rsm.config.encryption.key.pairs.test.private.key.file": "{dir}/private.pem",
         "rsm.config.encryption.key.pairs.test.public.key.file": "{dir}/public.pem",
     }
+if HAS_COPIES:
+    SETTINGS["ottla.schema.registry.listener"] = "127.0.0.1:{registry_port}"
 if IS_FULL:
     SETTINGS |= {
         "listeners": "PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller_port},SASL://localhost:{sasl_port}",
@@ -104,7 +107,8 @@ def restart(compressed=False, encrypted=False, **more):
     if IS_TIERED:
         settings["rsm.config.compression.enabled"] = str(compressed).lower()
         settings["rsm.config.encryption.enabled"] = str(encrypted).lower()
-    save("server.properties", properties(settings).format(dir=DIR, port=PORT, controller_port=PORT + 1, sasl_port=PORT + 2))
+    ports = {"port": PORT, "controller_port": PORT + 1, "sasl_port": PORT + 2, "registry_port": PORT + 4}
+    save("server.properties", properties(settings).format(dir=DIR, **ports))
     if not node:
         run(f"{RELEASE}/bin/kafka-storage.sh", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", f"{DIR}/server.properties")
     node = subprocess.Popen([f"{RELEASE}/bin/kafka-server-start.sh", f"{DIR}/server.properties"], stdout=subprocess.DEVNULL)
@@ -116,11 +120,11 @@ def create(name, config):
     admin.create_topics([NewTopic(name, 1, 1, config=config)])[name].result()
 
 
-def produce(topics, label, codec):
+def produce(topics, label, codec, client=CLIENT):
     """Writes idempotent batches, and a committed and an aborted transaction."""
     for kind in ["idempotent", "committed", "aborted", "idempotent"]:
         identity = {"enable.idempotence": True} if kind == "idempotent" else {"transactional.id": kind}
-        producer = Producer(CLIENT | identity | {"compression.type": codec})
+        producer = Producer(client | identity | {"compression.type": codec})
         if kind != "idempotent":
             producer.init_transactions(60)
             producer.begin_transaction()
@@ -234,6 +238,64 @@ def add_features():
     node.kill()
 
 
+def ottla(line):
+    """Runs one of Ottla's own commands in the archive's root, and returns its output."""
+    addresses = {"OTTLA_BOOTSTRAP": f"localhost:{PORT}", "OTTLA_SCHEMA_REGISTRY": f"http://127.0.0.1:{PORT + 4}"}
+    return subprocess.check_output([f"{RELEASE}/bin/ottla", *line.split()], cwd=DIR, env=os.environ | addresses, text=True)
+
+
+def add_schemas():
+    """Registers all three formats, a reference and a deleted version, and saves the registry's responses."""
+    order = '{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}%s]}'
+    for subject, name, text, options in [
+        ("orders", "a.avsc", order % "", ""),
+        ("orders", "a.avsc", order % ',{"name":"note","type":"string","default":""}', ""),
+        ("orders", "a.avsc", order % ',{"name":"count","type":"int","default":1}', ""),
+        ("addresses", "a.proto", 'syntax = "proto3"; message Address { string city = 1; }', ""),
+        ("users", "a.proto", 'syntax = "proto3"; import "b.proto"; message User { Address home = 1; }', "--reference b.proto=addresses:1"),
+        ("events", "a.json", '{"type":"object","properties":{"at":{"type":"integer"}}}', ""),
+    ]:
+        save(name, text)
+        ottla(f"schema register {subject} {name} {options}")
+        os.remove(f"{DIR}/{name}")
+    ottla("schema delete orders:2 --yes")
+    paths = ["subjects", "subjects/orders/versions", "subjects/orders/versions?deleted=true", "subjects/users/versions/1"]
+    paths += [f"schemas/ids/{number}" for number in range(1, 7)]
+    get = lambda path: urllib.request.urlopen(f"http://127.0.0.1:{PORT + 4}/{path}").read().decode().strip()
+    save("registry.txt", "".join(f"/{path} {get(path)}\n" for path in paths))
+
+
+def add_mirror():
+    """Mirrors a topic and a group of a second cluster, which is not archived, and pauses the mirror."""
+    address = f"localhost:{PORT + 10}"
+    options = f"dev --nodes 1 --ephemeral --port {PORT + 10} --override log.retention.ms=-1"
+    source = subprocess.Popen([f"{RELEASE}/bin/ottla", *options.split()], stdout=subprocess.PIPE, text=True)
+    try:
+        assert any(line.startswith("ready ") for line in source.stdout)
+        produce(["mirrored"], "source", "lz4", CLIENT | {"bootstrap.servers": address})
+        ottla(f"group reset mirror-readers -t mirrored --to 17 -b {address}")
+        ottla(f"mirror create standby --source {address} --topics mirrored")
+        ottla("mirror status standby --wait 60")
+        ottla("mirror pause standby")
+        wait_for(lambda: json.loads(ottla("mirror status standby --json"))["state"] == "paused")
+    finally:
+        source.terminate()
+        source.wait()
+    read("mirrored", "read_committed")
+    read("mirrored", "read_uncommitted")
+
+
+def add_copies():
+    """Adds what format 4 introduced. The backup has two points, and only the second has the schemas."""
+    save("backup.key", "This key is used nowhere but in this archive.\n")
+    backup = f"backup run --once --to file://{DIR}/backup --encryption-key-file backup.key"
+    ottla(backup)
+    add_schemas()
+    ottla(backup)
+    add_mirror()
+    assert glob.glob(f"{DIR}/data/*/*.aborted-*.deleted"), "no transaction index has its marker file"
+
+
 def write():
     tiered = {"remote.storage.enable": "true", "local.retention.bytes": "1"}
     topics = {"plain": {}, "compacted": {"cleanup.policy": "compact"}}
@@ -252,6 +314,8 @@ def write():
     consumer = Consumer(CLIENT | {"group.id": "readers"})
     consumer.commit(offsets=[TopicPartition("plain", 0, 123)], asynchronous=False)
     consumer.close()
+    if HAS_COPIES:
+        add_copies()
     if IS_TIERED:
         create("interrupted", {"local.retention.ms": "1"})
         producer = Producer(CLIENT)

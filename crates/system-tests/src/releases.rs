@@ -14,6 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 pub const FORMAT_1: &str = "3255317872583f083b90ef19c95e4de044e3ba4f";
 pub const FORMAT_2: &str = "14cc7824040ebd6192cffd5e020c0e1d021d11f4";
 pub const FORMAT_3: &str = "136d9fea35dd1c3f3b0692d07dcf0c9113ea7c75";
+pub const FORMAT_4: &str = "8cff6c9a999a54b23639e1c745c3885e45ccc318";
 
 /// Runs a git command that reads `commit`, and returns its output.
 pub fn git(commit: &str, arguments: &[&str]) -> Result<String> {

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{LIMIT, contents, run_ok};
+use super::{LIMIT, contents, ops, run_ok};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::rig::wait_for;
 use crate::process;
 use crate::server::{System, binary, free_ports};
 use crate::tally::Tally;
 
-const FORMATS: [&str; 4] = ["1", "2", "2-full", "3"];
+const FORMATS: [&str; 5] = ["1", "2", "2-full", "3", "4"];
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     for format in FORMATS {
@@ -32,12 +33,13 @@ fn open(format: &str) -> Result<()> {
     fs::remove_dir_all(&data)?;
     let archive = process::root().join(format!("crates/basic-tests/released/format-{format}.tar.gz"));
     run_ok(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir))?;
-    let (node, [.., sasl_port]) = (nodes.node(1), free_ports::<3>()?);
+    let (node, [.., sasl_port, registry_port]) = (nodes.node(1), free_ports::<4>()?);
     let settings = fs::read_to_string(dir.join("settings.properties"))?
         .replace("{dir}", &dir.display().to_string())
         .replace("{port}", &node.port.context("no broker")?.to_string())
         .replace("{controller_port}", &node.controller_port.context("no controller")?.to_string())
-        .replace("{sasl_port}", &sasl_port.to_string());
+        .replace("{sasl_port}", &sasl_port.to_string())
+        .replace("{registry_port}", &registry_port.to_string());
     let transcript = match format {
         "2-full" => fs::read_to_string(dir.join("commands.txt"))?,
         _ => String::new(),
@@ -49,34 +51,26 @@ fn open(format: &str) -> Result<()> {
         objects.extract_if(.., |(path, _)| path.to_string_lossy().contains("/store/interrupted-")).collect();
 
     let bootstrap = nodes.bootstrap();
-    let ottla = |line: &str| {
-        let mut command = Command::new(binary());
-        command.args(line.split(' ')).env("OTTLA_BOOTSTRAP", &bootstrap);
-        command
-    };
+    let ottla = |line: &str| command(&bootstrap, dir, line);
     let read_all = || {
         let expected = contents(&dir.join("expected"));
         ensure!(expected.len() >= 4, "the archive lacks its records");
-        for (file, records) in expected {
+        for file in expected.keys() {
             let name = file.file_name().and_then(|name| name.to_str()?.split_once('.'));
             let (topic, isolation) = name.context("not TOPIC.ISOLATION_LEVEL")?;
-            let mut consume = ottla(&format!("consume -e -q -t {topic} -X isolation.level={isolation} -f"));
-            let read = run_ok(consume.arg("%o %T %k %s\\n"))?;
-            ensure!(read.as_bytes() == records, "{topic} has other records with {isolation}");
+            expect_records(&bootstrap, dir, topic, isolation)?;
         }
         for (line, expected) in transcript.split("$ ").filter_map(|entry| entry.split_once('\n')) {
             let is_sasl = line.contains("--command-config");
             let server = if is_sasl { format!("localhost:{sasl_port}") } else { bootstrap.clone() };
-            let output = run_ok(ottla(line).args(["--bootstrap-server", &server]).current_dir(dir))?;
+            let output = run_ok(ottla(line).args(["--bootstrap-server", &server]))?;
             ensure!(rows(&output) == rows(expected), "`{line}` prints:\n{output}\ninstead of:\n{expected}");
         }
-        Ok(())
+        if format == "4" { expect_schemas(registry_port, dir) } else { Ok(()) }
     };
     nodes.start_and_wait()?;
     read_all()?;
-    let group =
-        run_ok(ottla("kafka-consumer-groups --describe --group readers --bootstrap-server").arg(&bootstrap))?;
-    ensure!(group.split_whitespace().any(|word| word == "123"), "the committed offset is lost:\n{group}");
+    expect_offset(&bootstrap, dir, "readers", "123")?;
     if !objects.is_empty() {
         ensure!(!interrupted.is_empty(), "the archive lacks its interrupted upload");
         wait_for("the interrupted upload to be replaced", || {
@@ -100,7 +94,92 @@ fn open(format: &str) -> Result<()> {
     let produced = process::fed(&mut ottla("produce -t plain"), "new\n", LIMIT)?;
     ensure!(produced.status.success(), "{}", produced.tail());
     ensure!(run_ok(&mut ottla("consume -e -q -t plain -o -1"))? == "new\n", "the new record is not the last");
+    if format == "4" {
+        fail_over(&bootstrap, dir)?;
+        restore(dir)?;
+        run_ok(ottla("backup run --once --to").args(backup(dir)))?;
+        run_ok(ottla("backup verify --from").args(backup(dir)))?;
+    }
     nodes.no_panic()
+}
+
+/// Checks that the archive's mirror is still paused, and that a failover keeps its records and offsets.
+fn fail_over(bootstrap: &str, dir: &Path) -> Result<()> {
+    let ottla = |line: &str| command(bootstrap, dir, line);
+    let status: serde_json::Value =
+        serde_json::from_str(&run_ok(&mut ottla("mirror status standby --json"))?)?;
+    ensure!(status["state"] == "paused", "the mirror is not paused: {status}");
+    let produce = || process::fed(&mut ottla("produce -t mirrored"), "new\n", LIMIT);
+    ensure!(!produce()?.status.success(), "the mirror's copy is writable before the failover");
+    run_ok(&mut ottla("mirror failover standby --yes"))?;
+    expect_records(bootstrap, dir, "mirrored", "read_committed")?;
+    expect_offset(bootstrap, dir, "mirror-readers", "17")?;
+    let produced = produce()?;
+    ensure!(produced.status.success(), "{}", produced.tail());
+    Ok(())
+}
+
+/// Restores the archive's backup into a new node, which must then serve what the release served.
+fn restore(dir: &Path) -> Result<()> {
+    let mut nodes = Nodes::make(System::Ottla, "released-restore", Shape::Combined(1), Voters::Static)?;
+    let [.., registry_port] = free_ports::<3>()?;
+    nodes.configure(1, &[("ottla.schema.registry.listener", &format!("127.0.0.1:{registry_port}"))])?;
+    nodes.start_and_wait()?;
+    let bootstrap = nodes.bootstrap();
+    run_ok(command(&bootstrap, dir, "restore --yes --from").args(backup(dir)))?;
+    for topic in ["plain", "compacted", "tiered"] {
+        expect_records(&bootstrap, dir, topic, "read_committed")?;
+    }
+    expect_offset(&bootstrap, dir, "readers", "123")?;
+    expect_schemas(registry_port, dir)?;
+    nodes.no_panic()
+}
+
+/// Returns the URL of the archive's backup, followed by the option for its key.
+fn backup(dir: &Path) -> [String; 2] {
+    [format!("file://{}/backup", dir.display()), "--encryption-key-file=backup.key".to_owned()]
+}
+
+/// Returns an `ottla` command that runs in the archive's root.
+fn command(bootstrap: &str, dir: &Path, line: &str) -> Command {
+    let mut command = Command::new(binary());
+    command.args(line.split(' ')).env("OTTLA_BOOTSTRAP", bootstrap).current_dir(dir);
+    command
+}
+
+fn expect_records(bootstrap: &str, dir: &Path, topic: &str, isolation: &str) -> Result<()> {
+    let line = format!("consume -e -q -t {topic} -X isolation.level={isolation} -f");
+    let read = run_ok(command(bootstrap, dir, &line).arg("%o %T %k %s\\n"))?;
+    let expected = fs::read_to_string(dir.join(format!("expected/{topic}.{isolation}")))?;
+    ensure!(read == expected, "{topic} has other records with {isolation}");
+    Ok(())
+}
+
+fn expect_offset(bootstrap: &str, dir: &Path, group: &str, offset: &str) -> Result<()> {
+    let line = format!("kafka-consumer-groups --describe --group {group} --bootstrap-server {bootstrap}");
+    let described = run_ok(&mut command(bootstrap, dir, &line))?;
+    ensure!(
+        described.split_whitespace().any(|word| word == offset),
+        "the committed offset is lost:\n{described}"
+    );
+    Ok(())
+}
+
+/// Compares the responses of the schema registry with those of the release.
+fn expect_schemas(port: u16, dir: &Path) -> Result<()> {
+    let responses = fs::read_to_string(dir.join("registry.txt"))?;
+    ensure!(!responses.is_empty(), "the archive lacks the registry's responses");
+    for line in responses.lines() {
+        let (path, expected) = line.split_once(' ').context("not PATH RESPONSE")?;
+        let expected: serde_json::Value = serde_json::from_str(expected)?;
+        // The registry responds with an error until it has loaded `_schemas`.
+        wait_for(path, || {
+            let found: serde_json::Value = serde_json::from_str(&ops::get(port, path)?.ok()?.body)?;
+            ensure!(found == expected, "the response is {found} instead of {expected}");
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 /// Returns the lines of a tool's output, without their order and spacing.

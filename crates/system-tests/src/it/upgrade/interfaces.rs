@@ -16,7 +16,7 @@ use crate::disaster::lab::Lab;
 use crate::disaster::log::{Isolation, Log};
 use crate::disaster::workload;
 use crate::it::{ops, run_command, run_ok};
-use crate::releases::{self, FORMAT_1, FORMAT_2, FORMAT_3};
+use crate::releases::{self, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4};
 use crate::server::{binary, free_ports};
 use crate::tally::Tally;
 
@@ -35,8 +35,8 @@ const COMMANDS: [&str; 7] = [
 ];
 
 pub fn run(tally: &mut Tally) {
-    tally.check("every configuration key of the three releases exists", keys);
-    for (release, commit) in [("14cc782", FORMAT_2), ("136d9fea", FORMAT_3)] {
+    tally.check("every configuration key of every release exists", keys);
+    for (release, commit) in [("14cc782", FORMAT_2), ("136d9fea", FORMAT_3), ("8cff6c9a", FORMAT_4)] {
         tally.check(&format!("every command and flag of {release} exists"), || {
             all_kept(&flags(&releases::binary(commit)?)?, &flags(&binary())?)
         });
@@ -56,7 +56,7 @@ pub fn all_kept(before: &Names, now: &Names) -> Result<()> {
 /// Each release generated its configuration reference from its table of keys.
 fn keys() -> Result<()> {
     let mut keys = Names::new();
-    for commit in [FORMAT_1, FORMAT_2, FORMAT_3] {
+    for commit in [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4] {
         let page = releases::git(commit, &["show", &format!("{commit}:docs/CONFIGURATION.md")])?;
         keys.extend(
             page.lines().filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` |")?.0.into())),
