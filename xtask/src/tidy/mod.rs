@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: checks the project rules that the compiler cannot. Each finding gives its location and
 //! the fix.
 
+mod features;
 mod files;
 mod layers;
 mod leaks;
@@ -40,6 +41,7 @@ pub fn run() -> Result<()> {
     let mut findings = layers::check(&metadata)?;
     let crates = layers::names(&metadata)?;
     findings.extend(layers::manifests(&sources, &crates));
+    findings.extend(features::check()?);
     findings.extend(files::check(&sources));
     findings.extend(modules::check(&sources));
     findings.extend(leaks::check(&sources));

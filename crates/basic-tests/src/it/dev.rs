@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::{Background, batch, contents, expect_failure, scratch};
+use crate::build;
 use crate::frame;
 use crate::process;
 use crate::server::{binary, free_ports};
@@ -42,6 +43,8 @@ fn twice() -> Result<()> {
         ensure!(screen.contains(&format!("localhost:{port}")), "the address: {screen}");
         ensure!(screen.contains(&dir.join("ottla-data").display().to_string()), "the directory: {screen}");
         ensure!(screen.contains(" ms"), "how long it took: {screen}");
+        let has_notice = screen.contains("not optimised") && screen.contains("cargo run --release -- dev");
+        ensure!(has_notice == (build::profile() == "dev"), "only a dev build names the faster one: {screen}");
         ensure!(screen.lines().count() <= 24, "one screen, not {} lines", screen.lines().count());
         let commands = screen
             .lines()

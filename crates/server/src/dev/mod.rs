@@ -188,6 +188,13 @@ fn outln(line: std::fmt::Arguments<'_>) {
     }
 }
 
+/// Prints a line of the banner if this is a debug build, so that its speed is not taken for that of a release.
+fn print_build_notice() {
+    if cfg!(debug_assertions) {
+        outln(format_args!("This build is not optimised. For full speed, use: cargo run --release -- dev"));
+    }
+}
+
 pub(crate) fn run(args: &[OsString]) -> ExitCode {
     let started = Instant::now();
     let name = OsString::from("ottla dev");

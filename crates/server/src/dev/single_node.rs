@@ -48,6 +48,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     outln!("  echo hello | kcat -b localhost:{} -t greetings -P", port);
     outln!("  kcat -b localhost:{} -t greetings -C -e\n", port);
     tiered::print_hints(dir, options.arguments, &format!("localhost:{port}"));
+    super::print_build_notice();
     outln!("Ctrl-C stops the node; {}.", data_dir.after_shutdown());
     let bootstrap = format!("localhost:{port}");
     let own = NodeState {

@@ -208,6 +208,7 @@ fn print_banner(
         outln!("  kcat -b {first} -t greetings -C -e\n");
     }
     super::tiered::print_hints(&data_dir.dir, options.arguments, first);
+    super::print_build_notice();
     outln!("To see a failover, kill -9 a node: the changes are printed below. Enter starts it again.");
     outln!("Ctrl-C stops all nodes; {}.\n", data_dir.after_shutdown());
     Ok(())

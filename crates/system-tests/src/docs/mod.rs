@@ -374,7 +374,7 @@ fn programs(bin: &Path) -> Result<()> {
     let tree = dist::tree().canonicalize()?;
     let cargo = format!(
         "case \"$*\" in\n\
-         'run --release -- '*) shift 3; exec '{tree}/bin/ottla' \"$@\" ;;\n\
+         'run -- '*) shift 2; exec '{tree}/bin/ottla' \"$@\" ;;\n\
          'xtask dist') mkdir -p target/dist && cp -a '{tree}' target/dist/ottla ;;\n\
          *) echo \"cargo $*: there is no substitute for it\" >&2; exit 1 ;;\n\
          esac",
