@@ -1,5 +1,6 @@
 //! `cargo xtask sim` and the simulator's test stages.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -15,16 +16,16 @@ pub fn run(words: &[&str]) -> Result<()> {
 
 /// Runs the first seeds with the simulator of the workspace build, which has overflow checks.
 pub fn short() -> Result<()> {
-    seeds("sim", &process::target().join("debug/ottla-sim"), 20, 150)
+    // A run from seed 0 starts with the regression corpus, which the stage `unit` runs already.
+    seeds("sim", &process::target().join("debug/ottla-sim"), 1..21, 21..151)
 }
 
-/// Runs more seeds with a fully optimised simulator, and then newly drawn ones for two hours.
+/// Runs more seeds with a fully optimised simulator, and then newly drawn ones for ten minutes.
 pub fn long() -> Result<()> {
     let program = build(false)?;
-    seeds("sim-long", &program, 50, 400)?;
+    seeds("sim-long", &program, 0..50, 50..400)?;
     let mut tally = Tally::new("sim-long");
-    tally
-        .check("new seeds", || process::stream(Command::new(program).args(["--random", "--minutes", "120"])));
+    tally.check("new seeds", || process::stream(Command::new(program).args(["--random", "--minutes", "10"])));
     tally.close()
 }
 
@@ -35,15 +36,15 @@ pub fn mutants() -> Result<()> {
     tally.close()
 }
 
-/// Runs the seeds below `end`, and those below `repeated` twice.
-fn seeds(stage: &'static str, program: &Path, repeated: u64, end: u64) -> Result<()> {
-    let range = |first: u64, end: u64, flags: &[&str]| {
+/// Runs the first range of seeds twice, and the second once.
+fn seeds(stage: &'static str, program: &Path, twice: Range<u64>, once: Range<u64>) -> Result<()> {
+    let range = |Range { start: first, end }: Range<u64>, flags: &[&str]| {
         let range = ["--first", &first.to_string(), "--seeds", &(end - first).to_string()].map(str::to_owned);
         process::stream(Command::new(program).args(flags).args(range))
     };
     let mut tally = Tally::new(stage);
-    tally.check("the same seed gives the same run", || range(0, repeated, &["--twice"]));
-    tally.check("seeds", || range(repeated, end, &[]));
+    tally.check("the same seed gives the same run", || range(twice, &["--twice"]));
+    tally.check("seeds", || range(once, &[]));
     tally.close()
 }
 

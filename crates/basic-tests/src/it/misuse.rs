@@ -83,7 +83,8 @@ fn broker_of_another() -> Result<()> {
 
 fn same_id() -> Result<()> {
     let mut nodes = Nodes::make(O, "misuse-id", Shape::Split(2, 1), Voters::Static)?;
-    nodes.configure(2, &[("node.id", "1")])?;
+    // The node first waits for this long, in case the registered broker is its own previous incarnation.
+    nodes.configure(2, &[("node.id", "1"), ("broker.session.timeout.ms", "3000")])?;
     fs::remove_dir_all(nodes.node(2).data())?;
     nodes.format_as(2, CLUSTER, &[])?;
     nodes.start(3)?;
