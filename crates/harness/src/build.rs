@@ -19,8 +19,7 @@ pub fn is_prebuilt() -> bool {
     std::env::var_os(PREBUILT).is_some()
 }
 
-/// The Cargo profile of the binary: `release`, which reuses the build of `cargo run --release`, unless `OTTLA_PROFILE`
-/// names another.
+/// The Cargo profile of the binary: `release`, unless `OTTLA_PROFILE` names another.
 pub fn profile() -> String {
     let chosen = std::env::var(PREBUILT).or_else(|_| std::env::var("OTTLA_PROFILE"));
     chosen.unwrap_or_else(|_| "release".to_owned())
