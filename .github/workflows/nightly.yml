@@ -25,9 +25,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [sim-long, it-long, deployment, librdkafka, chaos-long, kafka-long, tutorials, console-pages, tools, clients, franz-go, mutants, reproducible, features, packages, benchmarks, fuzz, deny]
+        stage: [sim-long, it-long, deployment, librdkafka, chaos-long, kafka-long, kafka-releases, tutorials, console-pages, tools, clients, franz-go, mutants, reproducible, features, packages, benchmarks, fuzz, deny]
     runs-on: ubuntu-24.04
-    timeout-minutes: 330
+    timeout-minutes: 120
     env:
       # The stages test the binary of the build job.
       OTTLA_PREBUILT: release

@@ -33,6 +33,8 @@ pub struct Choice {
     pub only: Option<String>,
     /// Which tests, and how their clients are set.
     pub mode: Mode,
+    /// Run on Apache Kafka only the tests that Ottla does not pass. The same tests fail the run, but B is not measured.
+    pub recheck: bool,
 }
 
 impl Choice {
@@ -56,6 +58,7 @@ type Verdicts = BTreeMap<String, Verdict>;
 
 /// Runs the test.
 pub fn run(choice: &Choice) -> Result<()> {
+    ensure!(!choice.recheck || choice.against.is_none(), "--recheck uses both systems; omit --against");
     Need::Compiler.require()?;
     let built = match choice.mode {
         Mode::Classic | Mode::Consumer => librdkafka::build(),
@@ -66,32 +69,46 @@ pub fn run(choice: &Choice) -> Result<()> {
     units.retain(|unit| choice.only.is_some() || choice.mode.has(unit));
     ensure!(!units.is_empty(), "no such test");
     println!("librdkafka {}: {} tests that talk to a broker", suite.version(), units.len());
-    let of = |system| -> Result<Verdicts> {
+    let of = |system, units: &[Unit]| -> Result<Verdicts> {
         if system == System::Ottla {
             server::build()?;
         }
         let verdicts = match choice.mode {
-            Mode::Secured => secured::at(&suite, system, &units, choice.only.is_some())?,
-            _ => on_both_scenarios(&suite, system, choice, &units)?,
+            Mode::Secured => secured::at(&suite, system, units, choice.only.is_some())?,
+            _ => on_both_scenarios(&suite, system, choice, units)?,
         };
         report(system, &verdicts);
         Ok(verdicts)
     };
+    if choice.recheck {
+        let ottla = of(System::Ottla, &units)?;
+        let mut bar = passed_tests(&ottla);
+        // The name of a verdict may have a suffix, such as the authentication method.
+        let has_passed =
+            |test: &String| ottla.iter().all(|(name, it)| it.passed() || !name.starts_with(test));
+        units.retain(|unit| !unit.is_among(&TIMING_DEPENDENT) && !unit.names().iter().all(has_passed));
+        if !units.is_empty() {
+            bar.extend(passed_tests(&of(System::Apache, &units)?));
+        }
+        return compare(&suite, Some(&bar), &ottla, choice);
+    }
     let kept = directory().join(format!("apache-{}-{}.json", suite.version(), choice.name()));
     if choice.against == Some(System::Ottla) {
-        let ottla = of(System::Ottla)?;
+        let ottla = of(System::Ottla, &units)?;
         return compare(&suite, read_passed(&kept)?.as_deref(), &ottla, choice);
     }
-    let apache = of(System::Apache)?;
-    let passed: Vec<String> =
-        apache.into_iter().filter(|(_, it)| it.passed()).map(|(name, _)| name).collect();
+    let passed = passed_tests(&of(System::Apache, &units)?);
     if choice.only.is_none() {
         fs::write(&kept, format!("{:#}\n", json!(passed)))?;
     }
     if choice.against == Some(System::Apache) {
         return Ok(());
     }
-    compare(&suite, Some(&passed), &of(System::Ottla)?, choice)
+    compare(&suite, Some(&passed), &of(System::Ottla, &units)?, choice)
+}
+
+fn passed_tests(verdicts: &Verdicts) -> Vec<String> {
+    verdicts.iter().filter(|(_, verdict)| verdict.passed()).map(|(name, _)| name.clone()).collect()
 }
 
 /// Tests that can fail because Ottla responds sooner than they assume. They are reported as failed, but do not fail
@@ -194,7 +211,7 @@ fn compare(suite: &Suite, apache: Option<&[String]>, ottla: &Verdicts, choice: &
     let passed = bar.len() - failed.len();
     println!("failed: {}", if failed.is_empty() { "none".to_owned() } else { names(&failed) });
     println!("librdkafka {}: passed {passed} of {}", suite.version(), bar.len());
-    if choice.only.is_none() && apache.is_some() {
+    if choice.only.is_none() && apache.is_some() && !choice.recheck {
         let result = json!({
             "librdkafka": suite.version(), "passed": passed, "of": bar.len(), "failed": failed,
         });

@@ -25,9 +25,11 @@ usage: cargo xtask compat TEST
   franz-go [--against apache|ottla] [--nodes 1|3] [--only NAME] [--program FILE]
                                    run franz-go's broker tests: groups, transactions and share groups
   librdkafka [--against apache|ottla] [--nodes 1|3] [--only NAME] [--program FILE] [--consumer|--share|--secured]
+             [--recheck]
                                    run librdkafka's broker tests, with Apache Kafka's results as the baseline
                                    (--consumer: with group.protocol=consumer; --share: the share consumer;
-                                   --secured: with TLS and SASL; --program: test another ottla binary)
+                                   --secured: with TLS and SASL; --program: test another ottla binary;
+                                   --recheck: run on Apache Kafka only the tests that Ottla does not pass)
   mixed [GROUP [WORD]]             run Apache Kafka and Ottla in one cluster, and migrate between them
                                    (WORD selects the checks whose names contain it)
   older [RELEASE ...] [--roles combined|separate] [--kerberos] [--seed N] [--order ID,...]
@@ -71,7 +73,13 @@ pub fn run(words: &[&str]) -> Result<()> {
         }
         ["librdkafka", rest @ ..] => {
             use librdkafka::Mode;
-            let mut choice = librdkafka::Choice { against: None, nodes: 1, only: None, mode: Mode::Classic };
+            let mut choice = librdkafka::Choice {
+                against: None,
+                nodes: 1,
+                only: None,
+                mode: Mode::Classic,
+                recheck: false,
+            };
             let mut rest = rest.iter();
             while let Some(word) = rest.next() {
                 match *word {
@@ -81,6 +89,7 @@ pub fn run(words: &[&str]) -> Result<()> {
                     "--nodes" => choice.nodes = one_or_three(rest.next())?,
                     "--only" => choice.only = rest.next().map(|name| (*name).to_owned()),
                     "--program" => server::take_program(rest.next().context(USAGE)?)?,
+                    "--recheck" => choice.recheck = true,
                     "--consumer" => choice.mode = Mode::Consumer,
                     "--share" => choice.mode = Mode::Share,
                     "--secured" => choice.mode = Mode::Secured,
