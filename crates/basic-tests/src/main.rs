@@ -6,7 +6,7 @@ fn main() -> std::process::ExitCode {
     entry::main(|words| {
         anyhow::ensure!(
             words.is_empty(),
-            "this program runs every basic group; use `cargo xtask it GROUP` for one"
+            "this program runs every basic group; for one, use `OTTLA_PROFILE=dev cargo xtask it GROUP`"
         );
         it::run_all()
     })

@@ -82,11 +82,11 @@ pub fn run(choice: &Choice) -> Result<()> {
     };
     if choice.recheck {
         let ottla = of(System::Ottla, &units)?;
-        let mut bar = passed_tests(&ottla);
-        // The name of a verdict may have a suffix, such as the authentication method.
-        let has_passed =
-            |test: &String| ottla.iter().all(|(name, it)| it.passed() || !name.starts_with(test));
-        units.retain(|unit| !unit.is_among(&TIMING_DEPENDENT) && !unit.names().iter().all(has_passed));
+        let counts = |(name, verdict): &(&String, &Verdict)| {
+            verdict.passed() || (is_timing_dependent(name) && matches!(verdict, Verdict::Failed(_)))
+        };
+        let mut bar: Vec<String> = ottla.iter().filter(counts).map(|(name, _)| name.clone()).collect();
+        units.retain(|unit| needs_recheck(unit, &ottla));
         if !units.is_empty() {
             bar.extend(passed_tests(&of(System::Apache, &units)?));
         }
@@ -105,6 +105,17 @@ pub fn run(choice: &Choice) -> Result<()> {
         return Ok(());
     }
     compare(&suite, Some(&passed), &of(System::Ottla, &units)?, choice)
+}
+
+/// Returns true if Ottla has not passed a test of this unit, and that would fail the run if Apache Kafka passes it.
+fn needs_recheck(unit: &Unit, ottla: &Verdicts) -> bool {
+    let mut open = ottla.iter().filter(|(name, verdict)| !verdict.passed() && !is_timing_dependent(name));
+    // The name of a verdict may have a suffix, such as the authentication method.
+    open.any(|(name, _)| unit.names().iter().any(|test| name.starts_with(test)))
+}
+
+fn is_timing_dependent(test: &str) -> bool {
+    TIMING_DEPENDENT.iter().any(|known| test.starts_with(known))
 }
 
 fn passed_tests(verdicts: &Verdicts) -> Vec<String> {
@@ -221,7 +232,7 @@ fn compare(suite: &Suite, apache: Option<&[String]>, ottla: &Verdicts, choice: &
         crate::results::record_summary(&format!("compat librdkafka {}", choice.options()), &found)?;
     }
     let (known, unexpected): (Vec<&String>, Vec<&String>) =
-        failed.iter().partition(|name| TIMING_DEPENDENT.iter().any(|known| name.starts_with(known)));
+        failed.iter().partition(|name| is_timing_dependent(name));
     if !known.is_empty() {
         println!("known to depend on the broker's response time (docs/SYSTEM-TESTS.md): {}", names(&known));
     }
@@ -243,4 +254,22 @@ fn read_passed(file: &Path) -> Result<Option<Vec<String>>> {
         return Ok(None);
     }
     Ok(Some(serde_json::from_str(&fs::read_to_string(file)?)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_rechecked_also_beside_a_timing_dependent_test() {
+        let tests = ["0045_subscribe_update", "0045_subscribe_many_updates"].map(str::to_owned);
+        let unit = Unit { tests: tests.to_vec(), part: None, scenario: "default" };
+        let after_failure_of = |name: &str| {
+            needs_recheck(&unit, &Verdicts::from([(name.to_owned(), Verdict::Failed(String::new()))]))
+        };
+        assert!(after_failure_of("0045_subscribe_update"));
+        assert!(after_failure_of("0045_subscribe_update (SCRAM)"));
+        assert!(!after_failure_of("0045_subscribe_many_updates"));
+        assert!(!after_failure_of("0046_rkt_cache"));
+    }
 }
