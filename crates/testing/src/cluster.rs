@@ -77,10 +77,8 @@ impl Cluster {
         if builder.nodes == 0 {
             return Err(Error::Setup("a cluster needs at least one node".to_owned()));
         }
-        if ottla_platform::IS_PORTABLE {
-            // The default of macOS, 256 open files, is too low for tests that run clusters in parallel.
-            ottla_platform::raise_open_file_limit();
-        }
+        // The usual defaults, 1,024 open files on Linux and 256 on macOS, are too low for clusters that run in parallel.
+        ottla_platform::raise_open_file_limit();
         let mut topology = Topology::combined(builder.nodes);
         if builder.has_schema_registry {
             topology = topology.schema_registry();

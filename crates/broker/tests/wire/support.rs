@@ -110,6 +110,8 @@ impl Server {
         );
         let config = NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config;
         let config = config.with_provider_environment(Arc::new(Files));
+        // The tests run many nodes in one process.
+        ottla_platform::raise_open_file_limit();
         Server { node: Node::start(config).unwrap(), dir: Some(dir), extra }
     }
 

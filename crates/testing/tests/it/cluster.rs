@@ -105,6 +105,17 @@ fn acknowledged_records_survive_a_killed_node() -> Result<()> {
 }
 
 #[test]
+fn a_cluster_raises_a_low_limit_of_open_files() -> Result<()> {
+    // The limit belongs to the process, so another test runs under it in a process of its own.
+    let script = r#"ulimit -Sn 64 && exec "$0" --exact cluster::acknowledged_records_survive_a_killed_node"#;
+    let output =
+        std::process::Command::new("sh").args(["-c", script]).arg(std::env::current_exe()?).output()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    Ok(())
+}
+
+#[test]
 fn a_single_node_comes_back_with_its_data() -> Result<()> {
     let cluster = Cluster::start(1)?;
     let servers = cluster.bootstrap_servers();

@@ -91,6 +91,8 @@ fn start_with(settings: &[&str]) -> Cluster {
             NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config
         })
         .collect();
+    // The tests run many nodes in one process.
+    ottla_platform::raise_open_file_limit();
     let starting = configs.into_iter().zip(sockets).map(|(config, [clients, controllers])| {
         let sockets = vec![("PLAINTEXT".to_owned(), clients), ("CONTROLLER".to_owned(), controllers)];
         std::thread::spawn(move || Node::start_on(config, sockets, Arc::default()).unwrap())
