@@ -21,7 +21,7 @@ use crate::packages;
 use kept::{KEPT, Kept};
 use names::Names;
 
-/// The commits whose public API is promised, each with its accepted differences.
+/// The commits whose public API is promised, oldest first, each with its accepted differences.
 const RELEASES: [(&str, &[Kept]); 4] = [
     ("3255317872583f083b90ef19c95e4de044e3ba4f", KEPT),
     (LAST_WITH_EXHAUSTIVE_TYPES, &[]),
@@ -52,7 +52,18 @@ const QUERY_ENGINE: [&str; 14] = [
 ];
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-pub fn run() -> Result<()> {
+/// Compares this checkout with every release.
+pub fn all_releases() -> Result<()> {
+    check("promise", &RELEASES)
+}
+
+/// Compares this checkout with the newest release, which has the API of the earlier ones too. Only the comparison with
+/// those notices the loss of an item that has since moved to another crate and is re-exported.
+pub fn newest_release() -> Result<()> {
+    check("api", &RELEASES[RELEASES.len() - 1..])
+}
+
+fn check(stage: &'static str, releases: &[(&str, &[Kept])]) -> Result<()> {
     let tool = install::cargo_program("cargo-semver-checks", "0.51.0", &QUERY_ENGINE)?;
     let work = process::target().join("promise");
     let current = work.join("current");
@@ -60,16 +71,18 @@ pub fn run() -> Result<()> {
     let names = Names::new(&current);
     let compiler =
         process::checked(Command::new("rustc").arg("--version").current_dir(process::root()), TIMEOUT)?;
-    let mut tally = Tally::new("promise");
-    for (commit, kept) in RELEASES {
+    let mut tally = Tally::new(stage);
+    tally.check("new public types can grow", || {
+        let tree = work.join("tree-exhaustive");
+        check_out(LAST_WITH_EXHAUSTIVE_TYPES, &tree)?;
+        exhaustive::check(&tree, &process::root())
+    });
+    for &(commit, kept) in releases {
         let release = &commit[..7];
         let (tree, baseline) = (work.join(format!("tree-{release}")), work.join(release));
         check_out(commit, &tree)?;
         let crates = packages::libraries(&tree)?;
         ensure!(!crates.is_empty(), "commit {release} has no library crates");
-        if commit == LAST_WITH_EXHAUSTIVE_TYPES {
-            tally.check("new public types can grow", || exhaustive::check(&tree, &process::root()));
-        }
         // A release never changes, but the JSON format depends on the compiler.
         install::once(&baseline, &compiler, || describe(&tree, &crates, &baseline))?;
         let released = Names::new(&baseline);

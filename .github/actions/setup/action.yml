@@ -51,6 +51,6 @@ runs:
       with:
         tool: cargo-deny
     - uses: taiki-e/install-action@v2
-      if: inputs.stage == 'gate'
+      if: inputs.stage == 'gate' || inputs.stage == 'promise'
       with:
         tool: cargo-semver-checks

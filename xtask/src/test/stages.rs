@@ -83,20 +83,10 @@ pub const STAGES: &[Stage] = {
         Stage { name: "it", tier: Test, build: Build::Tests, needs: &[], action: Action::BasicTests },
         compute("sim", Test, sim::short).after(Build::Tests),
         compute("tidy", Test, checks::tidy),
-        compute("promise", Gate, promise::run),
+        compute("api", Gate, promise::newest_release),
         system("it-clusters", Gate, &["it --set clusters"]),
-        system(
-            "kafka",
-            Gate,
-            &[
-                "compat wire",
-                "compat config",
-                "compat disk",
-                "compat mixed --short",
-                "compat older 3.9.1 --roles combined --kerberos",
-            ],
-        )
-        .needs(&[Need::Jdk, Need::Maven, Need::Kcat, Need::Kerberos]),
+        system("kafka", Gate, &["compat wire", "compat config", "compat disk", "compat mixed --short"])
+            .needs(JAVA_AND_KCAT),
         system("docs", Gate, &["docs --check"]),
         system("tiered-faults", Gate, &["it --set tiered-faults"]),
         system("it-features", Gate, &["it --set features"]),
@@ -128,21 +118,23 @@ pub const STAGES: &[Stage] = {
             "kafka-releases",
             Long,
             &[
-                // Each release once, with the two layouts in turn.
-                "compat older 3.3.2 3.7.2 4.0.0 4.2.0 --roles combined",
-                "compat older 3.5.2 3.9.1 4.1.1 --roles separate",
+                // Each release once, in one of the two layouts.
+                "compat older 3.3.2 4.0.0 4.2.0 --roles combined",
+                "compat older 3.5.2 3.7.2 4.1.1 --roles separate",
+                "compat older 3.9.1 --roles combined --kerberos",
                 "KAFKA_VERSION=4.4.0 compat disk",
                 "KAFKA_VERSION=4.4.0 compat mixed --short",
                 "KAFKA_VERSION=4.4.0 compat mixed dead-letters",
                 "it --set tiered-kafka",
             ],
         )
-        .needs(JAVA_AND_KCAT),
+        .needs(&[Need::Jdk, Need::Maven, Need::Kcat, Need::Kerberos]),
         system("tutorials", Long, &["it --set tutorials"]),
         system("console-pages", Long, &["it --set console-pages"]),
         system("tools", Long, &["compat tools"]).needs(JAVA),
         system("clients", Long, &["compat clients", "compat registry"]),
         system("franz-go", Long, &["compat franz-go"]).needs(&[Need::NewerGo]),
+        compute("promise", Long, promise::all_releases),
         compute("mutants", Long, sim::mutants),
         compute("reproducible", Long, dist::reproducible::check),
         compute("features", Long, checks::features),
