@@ -25,7 +25,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [sim-long, it-long, deployment, librdkafka, chaos-long, kafka-long, kafka-releases, tutorials, console-pages, tools, clients, franz-go, promise, mutants, reproducible, features, packages, benchmarks, fuzz, deny]
+        stage: [sim-long, it-long, stores, upgrade, deployment, librdkafka, librdkafka-groups, chaos-long, kafka-long, kafka-releases, tutorials, console-pages, tools, clients, franz-go, promise, mutants, reproducible, features, packages, benchmarks, fuzz, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     env:
@@ -45,6 +45,6 @@ jobs:
           path: target/release
       - run: chmod +x target/release/ottla
       # These stages mount file systems or create network namespaces, which needs root.
-      - if: contains(fromJSON('["it-long", "deployment", "tutorials", "chaos-long", "features"]'), matrix.stage)
+      - if: contains(fromJSON('["it-long", "stores", "deployment", "tutorials", "chaos-long", "features"]'), matrix.stage)
         run: echo "AS_ROOT=true" >> "$GITHUB_ENV"
       - run: ${AS_ROOT:+sudo -E env "PATH=$PATH"} cargo xtask ci ${{ matrix.stage }}

@@ -36,6 +36,8 @@ pub enum Need {
     Nginx,
     /// A C and C++ compiler with make, for librdkafka's own programs.
     Compiler,
+    /// The headers of OpenSSL, libcurl and zstd, for a librdkafka with all its features.
+    Headers,
     /// Permission to mount a small file system, for full-disk tests.
     Mount,
     /// Permission to create network namespaces and a bridge between them, for network partition tests.
@@ -102,6 +104,9 @@ impl Need {
             }
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
+            Need::Headers => {
+                "the headers of OpenSSL, libcurl and zstd (apt-get install libssl-dev libcurl4-openssl-dev libzstd-dev)"
+            }
             Need::Namespaces => {
                 "ip (apt-get install iproute2) and permission to create network namespaces (run as root; in a container \
                  with CAP_NET_ADMIN and CAP_SYS_ADMIN)"
@@ -154,6 +159,13 @@ impl Need {
                 .into_iter()
                 .find_map(on_path)
                 .or_else(|| install("chromium")),
+            Need::Headers => {
+                let has_all = ["openssl/ssl.h", "zstd.h"]
+                    .iter()
+                    .all(|name| Path::new("/usr/include").join(name).is_file());
+                let install = || install_from("libssl-dev libcurl4-openssl-dev libzstd-dev", "curl-config");
+                on_path("curl-config").filter(|_| has_all).or_else(install)
+            }
             Need::Mount => mounts_tmpfs(),
             Need::Namespaces => makes_namespaces(),
             Need::Compiler => on_path("make").and_then(|_| on_path("c++")).and_then(|_| on_path("cc")),
@@ -318,8 +330,8 @@ fn install(name: &str) -> Option<PathBuf> {
     install_from(name, name)
 }
 
-/// Installs a Debian package and returns its program `name`.
-fn install_from(package: &str, name: &str) -> Option<PathBuf> {
+/// Installs Debian packages, which are separated by spaces, and returns their program `name`.
+fn install_from(packages: &str, name: &str) -> Option<PathBuf> {
     let root = process::checked(Command::new("id").arg("-u"), SHORT).is_ok_and(|id| id.trim() == "0");
     if !root {
         return None;
@@ -328,11 +340,12 @@ fn install_from(package: &str, name: &str) -> Option<PathBuf> {
     let install = || {
         let mut command = Command::new(&apt);
         command
-            .args(["install", "-y", "-q", "-o", "DPkg::Lock::Timeout=240", package])
+            .args(["install", "-y", "-q", "-o", "DPkg::Lock::Timeout=240"])
+            .args(packages.split(' '))
             .env("DEBIAN_FRONTEND", "noninteractive");
         process::checked(&mut command, Duration::from_secs(300))
     };
-    eprintln!("installing {package}");
+    eprintln!("installing {packages}");
     if install().is_err() {
         let _ = process::checked(Command::new(&apt).args(["update", "-q"]), Duration::from_secs(300));
         install().ok()?;

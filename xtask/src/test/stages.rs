@@ -55,6 +55,7 @@ pub enum Action {
 
 const JAVA: &[Need] = &[Need::Jdk, Need::Maven];
 const JAVA_AND_KCAT: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
+const LIBRDKAFKA: &[Need] = &[Need::Jdk, Need::Maven, Need::Compiler, Need::Headers];
 
 const fn compute(name: &'static str, tier: Tier, run: fn() -> Result<()>) -> Stage {
     Stage { name, tier, build: Build::Nothing, needs: &[], action: Action::Function(run) }
@@ -96,18 +97,24 @@ pub const STAGES: &[Stage] = {
         compute("checkers", Gate, unit::system_tests).after(Build::SystemTests),
         compute("sim-long", Long, sim::long),
         system("it-long", Long, &["it --set long"]),
+        system("stores", Long, &["it --set stores"]),
+        system("upgrade", Long, &["it --set upgrade"]),
         system("deployment", Long, &["it --set deployment"]),
         system(
             "librdkafka",
             Long,
+            &["compat librdkafka --nodes 3 --recheck", "compat librdkafka --secured --recheck"],
+        )
+        .needs(LIBRDKAFKA),
+        system(
+            "librdkafka-groups",
+            Long,
             &[
-                "compat librdkafka --nodes 3 --recheck",
                 "compat librdkafka --nodes 3 --consumer --recheck",
                 "compat librdkafka --nodes 3 --share --recheck",
-                "compat librdkafka --secured --recheck",
             ],
         )
-        .needs(&[Need::Jdk, Need::Maven, Need::Compiler]),
+        .needs(LIBRDKAFKA),
         system(
             "chaos-long",
             Long,

@@ -53,6 +53,8 @@ fn kills(system: System) -> Result<()> {
     words.goes_on().context("before any fault")?;
     words.kill_member()?;
     words.goes_on().context("after kill -9 of a member")?;
+    // A new member would get the dead one's tasks at once, without a warm-up.
+    wait_until_stable(system, &bootstrap, 1)?;
     words.warm_up()?;
     let coordinator = wire::coordinator(nodes.ports()[0], GROUP)?;
     nodes.kill(coordinator)?;
@@ -63,25 +65,32 @@ fn kills(system: System) -> Result<()> {
     nodes.no_panic()
 }
 
+fn describe(system: System, bootstrap: &str, words: &[&str]) -> Result<String> {
+    let _release = ReleaseOverride::of("4.4.0");
+    let arguments = [&["--bootstrap-server", bootstrap, "--describe", "--group", GROUP][..], words].concat();
+    process::checked(system.program("kafka-streams-groups")?.args(&arguments), LIMIT)
+}
+
+fn wait_until_stable(system: System, bootstrap: &str, members: usize) -> Result<()> {
+    programs::until(&format!("stable with {members} members"), LIMIT, || {
+        let state = describe(system, bootstrap, &["--state"])?;
+        let count = format!(" {members}");
+        let is_stable =
+            state.lines().any(|line| line.contains("Stable") && line.trim_end().ends_with(&count));
+        Ok(is_stable && !describe(system, bootstrap, &["--members", "--verbose"])?.contains("WARMUP"))
+    })
+}
+
 /// Checks that both versions of `kafka-streams-groups` describe the group identically. Ottla's follows Kafka
 /// 4.4.
 fn shown(system: System, bootstrap: &str) -> Result<()> {
+    wait_until_stable(system, bootstrap, 2)?;
     let _release = ReleaseOverride::of("4.4.0");
-    let describe = |words: &[&str]| -> Result<String> {
-        let arguments =
-            [&["--bootstrap-server", bootstrap, "--describe", "--group", GROUP][..], words].concat();
-        let mut ours = system.program("kafka-streams-groups")?;
-        process::checked(ours.args(&arguments), LIMIT)
-    };
-    programs::until("stable with two members", LIMIT, || {
-        let state = describe(&["--state"])?;
-        let is_stable = state.lines().any(|line| line.contains("Stable") && line.trim_end().ends_with(" 2"));
-        Ok(is_stable && !describe(&["--members", "--verbose"])?.contains("WARMUP"))
-    })?;
     for words in [&["--state", "--verbose"][..], &["--members", "--verbose"]] {
         let arguments =
             [&["--bootstrap-server", bootstrap, "--describe", "--group", GROUP][..], words].concat();
-        let (theirs, ours) = (programs::tool("kafka-streams-groups", &arguments)?, describe(words)?);
+        let (theirs, ours) =
+            (programs::tool("kafka-streams-groups", &arguments)?, describe(system, bootstrap, words)?);
         ensure!(theirs == ours, "kafka-streams-groups {words:?}:\n{theirs}\nours:\n{ours}");
     }
     Ok(())

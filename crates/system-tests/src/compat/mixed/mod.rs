@@ -56,12 +56,17 @@ const GROUPS: &[(&str, Group)] = &[
     ("figures", figures::run),
 ];
 
-/// Runs every group, or the one that is named, or of that one the checks with `word` in their names.
+/// This group measures times, which needs an idle machine. It runs only if it is named.
+const MEASUREMENT: &str = "figures";
+
+/// Runs every group of tests, or the one that is named, or of that one the checks with `word` in their names.
 pub fn run(only: Option<&str>, word: Option<&str>) -> Result<()> {
     server::build()?;
     let mut tally = Tally::new("compat mixed").only(word);
     let mut found = false;
-    for (name, group) in GROUPS.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)) {
+    for (name, group) in
+        GROUPS.iter().filter(|(name, _)| only.map_or(*name != MEASUREMENT, |only| only == *name))
+    {
         println!("-- {name}");
         found = true;
         group(&mut tally);
