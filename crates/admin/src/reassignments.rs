@@ -128,6 +128,15 @@ impl Admin {
         election: ElectionType,
         partitions: Option<&[TopicPartition]>,
     ) -> Result<Results<TopicPartition>> {
+        Ok(self.elect_leaders_with_remedies(election, partitions).await?.0)
+    }
+
+    /// Like [`Admin::elect_leaders`]. Also returns, by topic, what must be done because an unclean election has broken it.
+    pub async fn elect_leaders_with_remedies(
+        &self,
+        election: ElectionType,
+        partitions: Option<&[TopicPartition]>,
+    ) -> Result<(Results<TopicPartition>, BTreeMap<String, String>)> {
         let topic = |(topic, partitions)| TopicPartitions { topic, partitions };
         let request = ElectLeadersRequest {
             election_type: election as i8,
@@ -136,14 +145,19 @@ impl Admin {
         };
         let response = self.cluster.controller(&request).await?;
         check(response.error_code, None)?;
-        let mut results = Results::new();
+        let (mut results, mut remedies) = (Results::new(), BTreeMap::new());
         for topic in response.replica_election_results {
             for it in topic.partition_result {
+                if let Some(remedy) =
+                    it.error_message.as_ref().filter(|text| it.error_code == 0 && !text.is_empty())
+                {
+                    remedies.insert(topic.topic.clone(), remedy.clone());
+                }
                 let at = TopicPartition::new(topic.topic.as_str(), it.partition_id);
                 results.push((at, check(it.error_code, it.error_message)));
             }
         }
-        Ok(results)
+        Ok((results, remedies))
     }
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use ottla_controller::{LocalBroker, LocalRole};
 use ottla_metadata::delta::LocalPartition;
 use ottla_metadata::image::Broker;
-use ottla_metadata::image::config::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
+use ottla_metadata::image::config::{BROKER, CLIENT_METRICS, GROUP, TOPIC, is_cluster_state};
 use ottla_metadata::{Delta, Image};
 use ottla_metrics::telemetry::ClientTelemetry;
 use ottla_quota::ClientQuotas;
@@ -329,13 +329,14 @@ impl BrokerMetadataPublisher {
 #[cfg(test)]
 pub(crate) mod tests;
 
-/// Returns whether broker configs have changed, apart from the schema registry's checkpoint, which configures nothing.
+/// Returns whether broker configs have changed, apart from the state that brokers keep among them, which configures nothing.
 fn has_broker_changes(delta: &Delta) -> bool {
-    const CHECKPOINT: &str = "ottla.schema.registry.checkpoint";
     delta.changes().configs.iter().filter(|resource| resource.kind == BROKER).any(|resource| {
-        let [mut old, mut new] = [delta.before(), delta.after()]
-            .map(|image| image.configs.of(resource).map(|values| (**values).clone()).unwrap_or_default());
+        let [(old_state, old), (new_state, new)] = [delta.before(), delta.after()].map(|image| {
+            let values = image.configs.of(resource).into_iter().flat_map(|values| values.iter());
+            values.partition::<Vec<_>, _>(|(key, _)| is_cluster_state(key))
+        });
         // A key that is written again without a change reloads the key stores.
-        old.remove(CHECKPOINT) == new.remove(CHECKPOINT) || old != new
+        old_state == new_state || old != new
     })
 }

@@ -95,6 +95,9 @@ pub struct Request {
     pub owner: String,
     /// The command.
     pub command: Command,
+    /// For `Append`, whether the source has deleted everything before the batches. The markers of the transactions that are open in
+    /// the copy may be among that, so the leader then deletes its earlier records too.
+    pub follows_deletion: bool,
 }
 
 /// A request or report that cannot be decoded.
@@ -112,13 +115,14 @@ impl From<bytes::TryGetError> for Malformed {
 impl Request {
     /// Creates a request.
     pub fn new(topic_id: Uuid, owner: impl Into<String>, command: Command) -> Request {
-        Request { topic_id, owner: owner.into(), command }
+        Request { topic_id, owner: owner.into(), command, follows_deletion: false }
     }
 
     /// Returns the encoded request in pieces, which share the batches' memory.
     pub fn encode(&self) -> Vec<Bytes> {
         let (kind, offsets, rest): (u8, [Offset; 2], &[ProducerId]) = match &self.command {
             Command::Inspect => (0, [0, 0], &[]),
+            Command::Append { end_offset, .. } if self.follows_deletion => (1, [*end_offset; 2], &[]),
             Command::Append { end_offset, .. } => (1, [0, *end_offset], &[]),
             Command::Advance { log_start, end_offset } => (2, [*log_start, *end_offset], &[]),
             Command::Truncate { end_offset } => (3, [0, *end_offset], &[]),
@@ -164,7 +168,8 @@ impl Request {
             6 => Command::Scan { from: end_offset },
             _ => return Err(Malformed),
         };
-        Ok(Request { topic_id, owner, command })
+        let follows_deletion = matches!(command, Command::Append { .. }) && log_start > 0;
+        Ok(Request { topic_id, owner, command, follows_deletion })
     }
 }
 

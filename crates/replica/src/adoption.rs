@@ -23,9 +23,10 @@ pub enum TierHold {
     /// It serves all requests.
     #[default]
     None,
-    /// Appends and the fetches of followers, because the remote metadata is not loaded yet.
+    /// Appends and the fetches of followers, because the remote metadata is not loaded yet, or the store is searched for
+    /// the records of an empty log.
     Writes,
-    /// All requests, because its log has no offsets or is known to be short.
+    /// All requests, because its log replaces a lost one or is known to be short.
     All,
 }
 
@@ -45,7 +46,10 @@ impl Replica {
         let is_suspect = is_alone && self.leader_epoch > 0 && !mutant::is("tier-leader-shadows-store");
         self.tier_hold = match (&self.log, remote) {
             _ if !is_suspect || !self.config.remote.enabled => TierHold::None,
-            (Some(log), _) if log.log_end() == 0 || !self.lost_markers().is_empty() => TierHold::All,
+            (Some(log), _) if log.log_end() == 0 && self.may_have_lost_log => TierHold::All,
+            _ if !self.lost_markers().is_empty() => TierHold::All,
+            // A process before this one may have created the log.
+            (Some(log), _) if log.log_end() == 0 => TierHold::Writes,
             (_, None) => TierHold::Writes,
             (_, Some(remote)) => self.continuation(remote, host).map_or(TierHold::None, |_| TierHold::All),
         };

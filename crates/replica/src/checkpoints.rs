@@ -46,7 +46,7 @@ impl Checkpoints {
             recovery_point: log.stored_recovery_point().min(log.stored_end()),
             // The first segment does not imply it, because a power loss can bring back deleted segments.
             log_start: (log.log_start() > 0 || log.is_tiered()).then(|| log.log_start()),
-            high_watermark: log.high_watermark(),
+            high_watermark: if is_partial_compacted_copy(log) { 0 } else { log.high_watermark() },
             first_dirty: Some(log.first_dirty()).filter(|offset| *offset > start),
         }
     }
@@ -79,6 +79,11 @@ impl Checkpoints {
             || self.log_start.unwrap_or(0) > log.log_start()
             || self.high_watermark > log.high_watermark()
     }
+}
+
+/// Returns whether the log's high watermark is checkpointed as 0 ([`crate::partial_copy`]).
+fn is_partial_compacted_copy(log: &Log) -> bool {
+    log.config().compact && log.is_partial_copy()
 }
 
 /// The partitions of a log directory that are not open yet. Their checkpoint entries are preserved when the
@@ -378,6 +383,9 @@ impl CheckpointFiles {
         }
         self.lower(topic, index, log.recovery_point(), log.first_dirty())?;
         self.lower_one(CheckpointKind::LogStart, topic, index, log.log_start())?;
+        if is_partial_compacted_copy(log) {
+            self.lower_one(CheckpointKind::HighWatermark, topic, index, 0)?;
+        }
         if self.offset(CheckpointKind::HighWatermark, topic, index) > Some(log.high_watermark()) {
             self.limit_high_watermarks()?;
         }

@@ -73,6 +73,8 @@ pub enum CleaningStep {
 pub struct Cleaning {
     /// The compaction and the first dirty offset at its start. `None` before the first step.
     begun: Option<(Box<Compaction>, i64)>,
+    /// Whether tombstones and markers stay beyond their delete horizon.
+    keeps_expired: bool,
 }
 
 impl Cleaning {
@@ -104,12 +106,22 @@ impl Cleaning {
                 return Ok(CleaningStep::Done(Compacted { counts: compaction.counts(), dirty: (*from, to) }));
             }
         };
+        // A replica that was added meanwhile may have copied a value whose tombstone these segments lack.
+        if !self.keeps_expired && !owner.is_fully_replicated() {
+            return Ok(CleaningStep::Stopped);
+        }
         let replace = |replica: &mut Replica| Some(replica.log_mut()?.replace_segments(rewritten));
         let Some(replaced) = owner.lend(replace).flatten() else { return Ok(CleaningStep::Stopped) };
         // The source segments were truncated or deleted in the meantime. What remains of them is still dirty.
         let Some(replaced) = replaced? else { return Ok(CleaningStep::Stopped) };
         replaced.close_files()?;
         Ok(CleaningStep::GoesOn)
+    }
+
+    /// Returns whether the compaction has kept expired tombstones or markers, because a replica is out of sync.
+    #[must_use]
+    pub fn has_kept_expired(&self) -> bool {
+        self.begun.as_ref().is_some_and(|(compaction, _)| compaction.has_kept_expired())
     }
 
     /// Flushes the segments to be compacted, then starts the compaction. Compaction leaves offset gaps, which
@@ -131,7 +143,8 @@ impl Cleaning {
         };
         self.begun = owner.lend(begin).flatten().transpose()?.flatten();
         // Only now, because the high watermark may have passed a replica that has just left the ISR.
-        if let Some((compaction, _)) = self.begun.as_mut().filter(|_| !owner.is_fully_replicated()) {
+        self.keeps_expired = !owner.is_fully_replicated();
+        if let Some((compaction, _)) = self.begun.as_mut().filter(|_| self.keeps_expired) {
             compaction.keep_expired();
         }
         Ok(if self.begun.is_some() { CleaningStep::GoesOn } else { CleaningStep::Stopped })

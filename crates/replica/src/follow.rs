@@ -11,6 +11,7 @@ use ottla_replication::follower::{
 use tracing::{error, info, warn};
 
 use crate::copied_tail::{CopiedTail, TailStep};
+use crate::partial_copy::CopyStep;
 use crate::role::{Role, follower_ends};
 use crate::{Host, Replica};
 
@@ -190,7 +191,11 @@ impl Replica {
             request = present;
         }
         let step = follower.fetched(&request, response, |epoch| log.end_of_epoch(epoch), host.now_ms());
-        let bytes = self.apply_step(step, records, host);
+        let leader_watermark = match response {
+            FetchResult::Records { high_watermark, .. } => high_watermark,
+            _ => -1,
+        };
+        let bytes = self.apply_step(step, records, leader_watermark, host);
         if let (Step::Append(_), FetchResult::Records { log_start, .. }, Some(log)) =
             (step, response, &self.log)
         {
@@ -215,10 +220,10 @@ impl Replica {
         if let (Step::Nothing, LeaderOffset::Earliest, Ok(start)) = (step, request.which, response) {
             self.copied_tail.skip_to(start);
         }
-        self.apply_step(step, &[], host);
+        self.apply_step(step, &[], -1, host);
     }
 
-    fn apply_step(&mut self, step: Step, records: &[u8], host: &impl Host) -> usize {
+    fn apply_step(&mut self, step: Step, records: &[u8], leader_watermark: i64, host: &impl Host) -> usize {
         match step {
             Step::Stale | Step::Nothing => {}
             Step::Truncate { to, lost } => {
@@ -247,11 +252,33 @@ impl Replica {
                 {
                     return 0;
                 }
-                self.append_fetched(append.up_to_epoch, records, host);
-                return records.len();
+                match self.check_copy(records, leader_watermark, host) {
+                    CopyStep::Append => {
+                        self.append_fetched(append.up_to_epoch, records, host);
+                        return records.len();
+                    }
+                    CopyStep::AwaitMetadata => self.fetch_again_later(host),
+                    CopyStep::Restart => self.restart_copy(host),
+                }
             }
         }
         0
+    }
+
+    fn fetch_again_later(&mut self, host: &impl Host) {
+        if let Role::Follows(follower) = &mut self.role {
+            follower.retry_append_later(host.now_ms());
+        }
+    }
+
+    fn restart_copy(&mut self, host: &impl Host) {
+        let Some(start) = self.log.as_ref().map(Log::log_start) else { return };
+        info!(
+            "[ReplicaFetcher partition={self:?}] copying the compacted log again: this replica has not been in sync yet, and its \
+             records may be from another leader, which had not removed the same tombstones"
+        );
+        self.fetch_again_later(host);
+        self.truncate(start, host);
     }
 
     fn append_fetched(&mut self, up_to_epoch: i32, records: &[u8], host: &impl Host) {
@@ -276,6 +303,7 @@ impl Replica {
         match appended {
             Ok(()) => {
                 log.confirm();
+                self.may_have_lost_log = false;
                 let advance = follower.appended(log.log_end(), log.latest_epoch());
                 if let Some(offset) = advance.log_start {
                     log.follow_log_start(offset);

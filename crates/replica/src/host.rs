@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_log::Error;
 use ottla_replication::{BrokerId, Brokers};
 
-use crate::ProducerBatch;
+use crate::{ProducerBatch, RecordedDeletion};
 
 /// The broker that hosts a replica: its clocks, its configuration, the registered brokers and the checkpoint
 /// files of the log directory. It is called under the replica's lock, so no method may wait for another task.
@@ -49,7 +49,7 @@ pub trait Host: Brokers {
     }
 
     /// Whether the controller has recently confirmed that this broker knows of every leadership that it has lost, and the
-    /// broker has not offered this one since.
+    /// broker has not offered this one since. A host that no controller responds to may waive that confirmation.
     fn has_lease(&self) -> bool {
         true
     }
@@ -67,6 +67,17 @@ pub trait Host: Brokers {
     /// only without unclean elections.
     fn is_electable(&self, _leader_epoch: i32) -> Option<bool> {
         Some(true)
+    }
+
+    /// Returns whether a reassignment is adding this replica.
+    fn is_being_added(&self) -> bool {
+        false
+    }
+
+    /// Returns the partition's [latest](RecordedDeletion::latest) recorded deletion. It must come from metadata that is at least as new as the
+    /// replica's role, and no newer than that of [`Host::is_electable`].
+    fn recorded_deletion(&self) -> Option<RecordedDeletion> {
+        None
     }
 
     /// Returns whether a broker has the feature `ottla.import`. Apache Kafka and earlier releases do not.

@@ -166,7 +166,7 @@ impl Replica {
         let verdict = match (&request.command, phase) {
             (Command::Inspect | Command::Measure { .. } | Command::Scan { .. }, _) => Verdict::Done,
             (Command::Append { end_offset, batches }, Some(Phase::Copying)) => {
-                let appended = self.append_copied(*end_offset, batches, host)?;
+                let appended = self.append_copied(*end_offset, batches, request.follows_deletion, host)?;
                 records = appended.unwrap_or(0);
                 appended.map_or(Verdict::Mismatch, |_| Verdict::Done)
             }
@@ -213,7 +213,13 @@ impl Replica {
     }
 
     /// Returns the number of appended records, or `None` for a mismatch.
-    fn append_copied(&mut self, end: i64, pieces: &[bytes::Bytes], host: &impl Host) -> Outcome<Option<u64>> {
+    fn append_copied(
+        &mut self,
+        end: i64,
+        pieces: &[bytes::Bytes],
+        follows_deletion: bool,
+        host: &impl Host,
+    ) -> Outcome<Option<u64>> {
         self.check_in_sync().map_err(AppendRejection::Code)?;
         let leader_epoch = self.leader_epoch;
         let log = self.open_log()?;
@@ -227,10 +233,18 @@ impl Replica {
             return Ok(None);
         }
         self.begin_copying().map_err(AppendRejection::Code)?;
+        // The producer's next marker would decide a transaction whose own marker was in the gap.
+        let may_lack_marker = follows_deletion
+            && first_offset > end
+            && !self.open_transactions().is_empty()
+            && !mutant::is("gap-leaves-transaction-open");
         let log = self.open_log()?;
         // A compacted source starts before its first batch, and so may the offsets of its groups. `Advance` brings its start.
         let is_compaction_gap = log.config().compact && (0..1 << 30).contains(&(first_offset - end));
-        if log.log_start() == end && first_offset != end && !is_compaction_gap {
+        if may_lack_marker {
+            // The followers restart too, because the log starts after their end.
+            self.restart_log(if is_compaction_gap { end + 1 } else { first_offset }, host)?;
+        } else if log.log_start() == end && first_offset != end && !is_compaction_gap {
             self.restart_log(first_offset, host)?;
         }
         let (Some(log), Role::Leads(leader)) = (&mut self.log, &mut self.role) else { return Ok(None) };

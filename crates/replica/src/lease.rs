@@ -1,8 +1,12 @@
-//! A leader without its [lease](Host::has_lease) may have been replaced: `acks=1` waits for the ISR, and a gap in a producer's
-//! sequence is not final.
+//! A leader may have been replaced without knowing it.
+//!
+//! Without its [lease](Host::has_lease), `acks=1` waits for the ISR. But a lease does not cover a preferred election or a
+//! reassignment, so the host must also [confirm](Replica::leadership_witnesses) the leadership before it returns an error that
+//! makes a client drop its state.
 
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
+use ottla_replication::BrokerId;
 
 use crate::{AppendRejection, Host, Replica};
 
@@ -29,6 +33,22 @@ impl Replica {
         let why = "the controller has not confirmed that this broker is still the leader, and the in-sync replicas are \
                    not keeping up; nothing was written, so the batch can be sent again";
         Err(AppendRejection::Sequence(ErrorCode::NotEnoughReplicas, why.to_owned()))
+    }
+
+    /// Returns the followers that must confirm this replica's leader epoch, or `None` if it does not lead.
+    ///
+    /// A former leader lacks its successor's records. It would take a producer's next batch for OUT_OF_ORDER_SEQUENCE_NUMBER, and a
+    /// consumer's position for OFFSET_OUT_OF_RANGE. Unless the ISR is below its minimum, any successor comes from it, so such an error is true if each of
+    /// its members is afterwards found in the same leader epoch. Otherwise respond with NOT_LEADER_OR_FOLLOWER.
+    #[must_use]
+    pub fn leadership_witnesses(&self) -> Option<Vec<BrokerId>> {
+        let leader = self.leader()?;
+        let followers = leader.remotes().iter().map(|remote| remote.id());
+        Some(
+            followers
+                .filter(|id| leader.in_maximal_isr(*id) && !mutant::is("leadership-unconfirmed"))
+                .collect(),
+        )
     }
 
     /// Turns OUT_OF_ORDER_SEQUENCE_NUMBER into NOT_LEADER_OR_FOLLOWER if a successor may have the missing batches. The

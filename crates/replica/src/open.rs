@@ -7,7 +7,7 @@ use ottla_log::{ClosedLogs, Error, LoadReport, Log, LogConfig, LogDir, OpenOptio
 use ottla_records::mutant;
 use uuid::Uuid;
 
-use crate::Checkpoints;
+use crate::{Checkpoints, partial_copy};
 
 /// The parameters for opening or creating a partition's log.
 #[derive(Debug, Clone)]
@@ -161,6 +161,7 @@ impl Opening<'_> {
                 .or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }
         log.set_first_dirty(found.first_dirty.unwrap_or(0));
+        log.set_partial_copy(partial_copy::is_partial(&log, found.high_watermark));
         Ok(Opened::Log(Box::new(log), report))
     }
 }

@@ -15,6 +15,7 @@ use crate::follow::Truncation;
 use crate::host::Host;
 use crate::import::ImportProgress;
 use crate::log_start::LogStartCheckpoint;
+use crate::partial_copy::CopySource;
 use crate::role::Role;
 use crate::storage::log_config;
 
@@ -37,6 +38,9 @@ pub struct Replica {
     pub(crate) import: ImportProgress,
     pub(crate) copied_tail: CopiedTail,
     pub(crate) truncation: Truncation,
+    pub(crate) copy_source: Option<CopySource>,
+    /// Whether this process has created the log after the partition's first leader epoch, and has not fetched into it yet.
+    pub(crate) may_have_lost_log: bool,
     /// Whether this leader has yet to check that its log ends with a batch.
     pub(crate) is_end_unchecked: bool,
     /// Whether the log was opened with remote records, and the metadata has yet to show that the topic is tiered. If it is
@@ -58,6 +62,8 @@ impl Replica {
             leader_epoch: log.latest_epoch().unwrap_or(-1),
             notified: NotifiedOffsets::of(&log, &role),
             is_last_epoch_unchecked: log.has_remote_records(),
+            may_have_lost_log: log.was_created(),
+            copy_source: None,
             log: Some(log),
             role,
             tier_hold: TierHold::None,

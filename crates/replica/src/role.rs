@@ -45,6 +45,8 @@ impl Replica {
         if self.import_phase() != Some(Phase::Releasing) {
             self.forget_deleted_transactions(assignment.leader_epoch);
         }
+        // Another broker may have led in between, without this replica having seen it.
+        let is_elected = !self.remains_leader_in(assignment.leader_epoch);
         // A metadata change can arrive during shutdown.
         let Some(log) = &mut self.log else { return };
         let leader_epoch = assignment.leader_epoch;
@@ -55,6 +57,16 @@ impl Replica {
             self.copied_tail = CopiedTail::None;
         }
         log.confirm();
+        if is_elected
+            && let Some(deletion) = host.recorded_deletion()
+            && deletion.apply(log)
+        {
+            self.log_start.want(log.log_start());
+            // The deletion may have raised the high watermark too, so the leader starts again from the log's offsets.
+            if matches!(self.role, Role::Leads(_)) {
+                self.role = Role::Idle;
+            }
+        }
         let progress = match &mut self.role {
             Role::Leads(leader) => leader.partition_changed(assignment, host, host.now_ms()),
             role => {
@@ -74,6 +86,8 @@ impl Replica {
             }
         };
         self.leader_epoch = leader_epoch;
+        self.may_have_lost_log &= leader_epoch > 0;
+        self.complete_copy(host);
         self.forget_copied_producers();
         self.effects.wakes = true;
         self.advance(progress);
@@ -92,6 +106,8 @@ impl Replica {
         }
         self.apply_config(config, host);
         self.flush_if_due(host);
+        self.may_have_lost_log &= leader_epoch > 0;
+        self.complete_copy(host);
         let Some(log) = &self.log else { return };
         let is_unchanged = matches!(&self.role, Role::Follows(follower)
             if follower.leader() == leader && follower.leader_epoch() == leader_epoch);
@@ -103,6 +119,7 @@ impl Replica {
             Follower::new(leader, leader_epoch, settings, follower_ends(log), log.high_watermark());
         self.role = Role::Follows(Box::new(follower));
         self.leader_epoch = leader_epoch;
+        self.complete_copy(host);
         self.copied_tail = if self.has_unverified_tail() { CopiedTail::Unverified } else { CopiedTail::None };
         self.forget_deleted_transactions(leader_epoch);
         self.forget_copied_producers();

@@ -114,7 +114,11 @@ pub const MUTANTS: &[Mutant] = &[
         "controller: a lease is renewed before the broker has seen its successor",
         2000,
     ),
-    in_cluster("lease-never-expires", "controller: a lease outlasts the broker's session", 2000),
+    in_cluster(
+        "leadership-unconfirmed",
+        "replica: a former leader reports a gap in a producer's sequence",
+        2000,
+    ),
     in_cluster("late-offer-deposes", "metadata: a repeated offer deposes the successor", 2000),
     in_cluster("proxy-taken-for-broker", "controller: the exit of a proxy causes early fencing", 400),
     in_cluster("ack-before-watermark", "replication: acks=all is acknowledged on append", 200),
@@ -188,6 +192,11 @@ pub const MUTANTS: &[Mutant] = &[
         "deletion-awaits-dead-replica",
         "replication: DeleteRecords waits for a replica outside the ISR",
         200,
+    ),
+    in_cluster(
+        "recorded-deletion-ignored",
+        "replica: a leader from the ELR serves the records of a recorded deletion",
+        2000,
     ),
     in_cluster("retention-too-early", "replica: retention deletes records a second before they expire", 400),
     in_cluster(
@@ -326,6 +335,11 @@ pub const MUTANTS: &[Mutant] = &[
     ),
     in_compaction("lost-tail-taken-for-gap", "log: recovery accepts every gap in a compacted log", 400),
     in_compaction("tombstone-too-early", "log: tombstones are removed before their delete horizon", 200),
+    in_compaction(
+        "copy-mixes-leaders",
+        "replica: a new replica continues its copy from another leader, and misses a tombstone",
+        4000,
+    ),
     in_compaction("marker-by-key", "log: compaction treats a transaction marker as a keyed record", 200),
     in_compaction("aborted-is-newest", "log: an aborted record supersedes a key's older record", 200),
     in_compaction("undecided-compacted", "log: records of open transactions are compacted", 400),
@@ -538,6 +552,12 @@ pub const MUTANTS: &[Mutant] = &[
         "replica: a released partition remembers the copied producers",
         200,
     ),
+    in_recovery(
+        "gap-leaves-transaction-open",
+        "replica: a later marker decides a transaction whose own marker was in a gap",
+        400,
+    ),
+    in_recovery("copy-elected-uncleanly", "metadata: a copy has automatic unclean elections", 400),
     in_recovery("advance-lifts-hold", "replica: a mirror's records are compacted beyond its last point", 400),
     in_recovery(
         "hold-ignores-open-transactions",

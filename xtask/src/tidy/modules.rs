@@ -50,7 +50,7 @@ const BROKER: &[Module] = &[
         ],
     ),
     ("reply", &["controller", "security", "storage"]),
-    ("fetch", &["partition", "reply", "storage"]),
+    ("fetch", &["coordinator", "partition", "reply", "storage"]),
     ("share", &["config", "coordinator", "lifecycle", "metadata", "partition", "reply", "storage"]),
     ("services", PARTS),
     (

@@ -31,10 +31,8 @@ const UNLIST_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_WAIT: Duration = Duration::from_secs(20);
 /// How long the other brokers get to drop a fenced broker from their Metadata responses.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(1);
-/// The wait for the leaders' records ends this long after the shutdown began, like a leader's wait for its followers.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-/// What is left of that wait at least, if the other steps have used up its time.
-const MIN_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+/// The longest wait for the leaders' records, beyond `replica.fetch.wait.max.ms`. A silent leader must not delay the shutdown.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between probes of the other voters.
 const PROBE_INTERVAL: Duration = Duration::from_millis(40);
 /// The connect timeout of a probe. A voter that times out counts as running.
@@ -43,7 +41,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 const NO_MAJORITY_PROBES: u32 = 3;
 
 impl ControllerHost {
-    /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for 17
+    /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for about 8
     /// seconds at most. If no majority of controllers is left, it only waits for replication. Does nothing if
     /// `controlled.shutdown.enable` is false.
     pub(crate) fn leave_cluster(self: &Arc<Self>) {
@@ -52,12 +50,14 @@ impl ControllerHost {
             return;
         }
         let (leaving, id) = (self.clone(), replicas.node_id());
-        let (done, outcome) = tokio::sync::oneshot::channel();
+        let fetch_wait_ms = replicas.config().replication.fetch_wait_max_ms.unsigned_abs();
+        let catch_up_timeout = CATCH_UP_TIMEOUT + Duration::from_millis(fetch_wait_ms.into());
+        // Tokio's channels would panic if a test stops the node from an async function.
+        let (done, outcome) = std::sync::mpsc::channel();
         let others = self.others();
         let mut progress = self.heartbeats.progress();
         self.heartbeats.begin_shutdown();
         self.channel.spawn(async move {
-            let begun = Instant::now();
             let mut following = progress.clone();
             let majority_lost = async {
                 _ = following.wait_for(|progress| !progress.waits_for_followers).await;
@@ -76,15 +76,14 @@ impl ControllerHost {
                     info!("[BrokerLifecycleManager id={id}] skipping controlled shutdown: no majority of the controllers is running");
                 }
             }
-            let left = CATCH_UP_TIMEOUT.saturating_sub(begun.elapsed()).max(MIN_CATCH_UP_TIMEOUT);
-            if timeout(left, catch_up::with_leaders(&leaving.replicas)).await.is_err() {
+            if timeout(catch_up_timeout, catch_up::with_leaders(&leaving.replicas)).await.is_err() {
                 warn!("[BrokerLifecycleManager id={id}] failed to catch up with the partition leaders in time; records that were acknowledged with acks=1 may be lost if this broker restarts without them");
             }
             drop(leaving);
             let _ = done.send(());
         });
         // An error means that the channel has already stopped.
-        let _ = outcome.blocking_recv();
+        let _ = outcome.recv();
     }
 
     /// Stops the quorum. A leader first transfers leadership, unless no majority is left.

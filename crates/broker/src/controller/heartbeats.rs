@@ -73,6 +73,7 @@ impl Heartbeats {
         replicas.lifecycle().registered(lifecycle.epoch());
         for dir in replicas.dirs() {
             dir.io().set_lease_until_ms(lifecycle.lease_until_ms(dir.id()));
+            dir.io().set_lease_waived(lifecycle.is_lease_waived(dir.id()));
         }
         let progress = Progress {
             is_recovering: lifecycle.is_recovering(),

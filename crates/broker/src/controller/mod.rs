@@ -36,6 +36,7 @@ mod metrics;
 pub(crate) mod producer_ids;
 mod publisher;
 mod reachability;
+pub(crate) mod recorded_deletions;
 mod request;
 pub(crate) mod stalled_disks;
 mod start;

@@ -9,6 +9,7 @@ mod clock;
 mod context;
 mod group_coordinator;
 mod inter_broker;
+mod leadership;
 mod loader;
 mod member_connection;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use ottla_metadata::Image;
 
 pub(crate) use group_coordinator::{GroupCoordinator, GroupFuture};
 pub(crate) use inter_broker::InterBrokerChannel;
+pub(crate) use leadership::LeadershipCheck;
 pub(crate) use member_connection::MemberConnection;
 pub(crate) use runtime::{CoordinatorRuntime, ResponseFuture};
 pub(crate) use transaction_coordinator::{TransactionCoordinator, TransactionFuture};

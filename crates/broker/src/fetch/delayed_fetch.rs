@@ -1,6 +1,7 @@
 //! A consumer or follower fetch from the first log read to the response (Kafka's `DelayedFetch` in the fetch
 //! purgatory).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +9,16 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchResponse;
 use ottla_quota::channel::FetchQuotas;
 use ottla_replica::FetchRead;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
 
 use super::params::{FetchParams, FetchPartition, TopicRef};
 use super::response::response;
 use super::session::{NOT_READ, PartitionRead, ReadResult, Reads};
 use super::session_cache::FetchContext;
 use super::watermark_delay::WatermarkDelay;
+use crate::coordinator::{InterBrokerChannel, LeadershipCheck};
 use crate::partition::{Partition, ReplicaManager};
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::storage::nonblocking::{self, Obstacle, RequestError, Retry};
@@ -25,12 +29,16 @@ const TIER_RECHECK: Duration = Duration::from_millis(100);
 /// The state that the fetches of one network thread share.
 pub(crate) struct FetchThread {
     replicas: Arc<ReplicaManager>,
+    inter_broker: Arc<InterBrokerChannel>,
     pub(super) watermark_delay: WatermarkDelay,
 }
 
 impl FetchThread {
-    pub(crate) fn new(replicas: Arc<ReplicaManager>) -> Arc<FetchThread> {
-        Arc::new(FetchThread { replicas, watermark_delay: WatermarkDelay::default() })
+    pub(crate) fn new(
+        replicas: Arc<ReplicaManager>,
+        inter_broker: Arc<InterBrokerChannel>,
+    ) -> Arc<FetchThread> {
+        Arc::new(FetchThread { replicas, inter_broker, watermark_delay: WatermarkDelay::default() })
     }
 }
 
@@ -50,12 +58,22 @@ pub(crate) struct DelayedFetch {
     pub(crate) context: FetchContext,
     /// The client's quotas, if it has any.
     pub(crate) quotas: Option<FetchQuotas>,
+    pub(crate) beyond_end: Mutex<BeyondEnd>,
+}
+
+/// The partitions that a consumer reads beyond their log end offset. A successor of this leader may have those offsets, so the consumer
+/// gets OFFSET_OUT_OF_RANGE, and resets its position, only once the leadership is confirmed.
+#[derive(Default)]
+pub(crate) struct BeyondEnd {
+    unconfirmed: Vec<Arc<Partition>>,
+    /// By topic ID and index.
+    confirmed: BTreeSet<(Uuid, i32)>,
 }
 
 impl DelayedFetch {
     /// Reads the logs and responds immediately if the fetch can complete. Otherwise returns a delayed
     /// response.
-    pub(crate) fn start(self) -> Result<Outcome, CloseReason> {
+    pub(crate) fn start(mut self) -> Result<Outcome, CloseReason> {
         if let Some(replica) = self.params.replica() {
             self.thread.replicas.brokers().record_fetch(replica);
         }
@@ -72,6 +90,7 @@ impl DelayedFetch {
             return self.respond_superseded().map(Outcome::Reply);
         };
         if !self.must_retry(&retry, &reads)
+            && self.beyond_end.get_mut().unconfirmed.is_empty()
             && (self.max_wait(&reads).is_zero() || self.can_complete(&reads, None))
         {
             return self.respond(reads).map(Outcome::Reply);
@@ -179,7 +198,7 @@ impl DelayedFetch {
                 traffic.failed_fetch_requests.add(1);
             }
         }
-        let mut read = read?;
+        let mut read = read.map_err(|error| self.doubt_out_of_range(error, requested, &partition))?;
         let preferred_read_replica = match self.params.rack.as_str() {
             "" => None,
             rack => partition.preferred_read_replica(requested.fetch.offset, rack),
@@ -190,6 +209,37 @@ impl DelayedFetch {
             read.slice = None;
         }
         Ok(PartitionRead { read, preferred_read_replica, partition })
+    }
+
+    /// Turns a consumer's OFFSET_OUT_OF_RANGE [beyond the log end](BeyondEnd) into NOT_LEADER_OR_FOLLOWER, until it is confirmed.
+    #[cold]
+    fn doubt_out_of_range(
+        &self,
+        error: ErrorCode,
+        requested: &FetchPartition,
+        partition: &Arc<Partition>,
+    ) -> ErrorCode {
+        let is_beyond_end =
+            error == ErrorCode::OffsetOutOfRange && requested.fetch.offset > partition.log_end();
+        if !is_beyond_end || self.params.replica().is_some() || !partition.is_leader() {
+            return error;
+        }
+        let mut beyond_end = self.beyond_end.lock();
+        if beyond_end.confirmed.contains(&(partition.topic_id(), partition.index())) {
+            return error;
+        }
+        beyond_end.unconfirmed.push(partition.clone());
+        ErrorCode::NotLeaderOrFollower
+    }
+
+    async fn confirm_leaderships(&mut self) {
+        let (check, beyond_end) =
+            (LeadershipCheck::new(&self.thread.inter_broker), self.beyond_end.get_mut());
+        for partition in std::mem::take(&mut beyond_end.unconfirmed) {
+            if check.confirms(&partition).await {
+                beyond_end.confirmed.insert((partition.topic_id(), partition.index()));
+            }
+        }
     }
 
     /// Returns whether the fetch can complete now. `missing` is the number of partitions that did not exist
@@ -227,7 +277,7 @@ impl DelayedFetch {
     }
 
     /// Waits until the fetch can complete or `max_wait_ms` expires.
-    async fn wait(self, mut reads: Reads, mut retry: Retry) -> Result<Reply, CloseReason> {
+    async fn wait(mut self, mut reads: Reads, mut retry: Retry) -> Result<Reply, CloseReason> {
         let deadline = Instant::now() + self.max_wait(&reads);
         let signal = self.context.session.lock().signal();
         let missing = Some(reads.missing);
@@ -246,7 +296,10 @@ impl DelayedFetch {
             let (must_retry, awaits_tier) = (self.must_retry(&retry, &reads), reads.awaits_tier);
             // The read results keep segment files open.
             drop(reads);
-            if must_retry {
+            let is_confirming = !self.beyond_end.get_mut().unconfirmed.is_empty();
+            if is_confirming {
+                Box::pin(self.confirm_leaderships()).await;
+            } else if must_retry {
                 Box::pin(retry.wait()).await;
             } else {
                 // Releasing a busy lock wakes nobody.
@@ -273,6 +326,12 @@ impl DelayedFetch {
                     return self.respond_superseded();
                 }
             };
+            let unconfirmed = &mut self.beyond_end.get_mut().unconfirmed;
+            if is_confirming {
+                unconfirmed.clear();
+            } else if !unconfirmed.is_empty() {
+                continue;
+            }
             let is_expired = is_expired || (is_watermark_due && reads.owes_watermark);
             if !self.must_retry(&retry, &reads) && (is_expired || self.can_complete(&reads, missing)) {
                 return self.respond(reads);

@@ -150,8 +150,19 @@ pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             // Version 0 has no top-level error code.
             body.error_code = 0;
         }
+        log_remedies(&body);
         to.with(&body)
     })))
+}
+
+/// Logs what the operator must do after an unclean election. Apache Kafka's tools do not show the message of a success.
+fn log_remedies(response: &ElectLeadersResponse) {
+    for topic in &response.replica_election_results {
+        let mut elected = topic.partition_result.iter().filter(|it| it.error_code == 0);
+        if let Some(remedy) = elected.find_map(|it| it.error_message.as_deref().filter(|it| !it.is_empty())) {
+            tracing::warn!("an unclean leader election was requested for {}. {remedy}", topic.topic);
+        }
+    }
 }
 
 pub(crate) fn update_features(call: &Call<'_>) -> Result<Outcome, CloseReason> {

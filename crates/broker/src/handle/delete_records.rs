@@ -9,19 +9,26 @@ use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use ottla_replica::RecordedDeletion;
 use tokio::time::{Instant, timeout_at};
+use tracing::debug;
 
+use crate::controller::ControllerHost;
 use crate::metadata::topic_names;
-use crate::partition::Partition;
 use crate::partition::wait::Parked;
+use crate::partition::{Partition, Wait};
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::storage::nonblocking::{RequestError, Retry};
 
-/// How long the leader's own checkpoint may take beyond the request's timeout, which is meant for the followers and may be zero.
+/// How long the leader's own checkpoint, or the controller, may take beyond the request's timeout, which is meant for the followers and may be zero.
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(10);
 
-/// A deletion that waits until it is durable on every replica that could be elected.
+/// The interval at which a deletion looks for its record in the metadata.
+const RECORD_CHECK: Duration = Duration::from_millis(10);
+
+/// A deletion that waits until it is durable on every replica that could be elected, or is [recorded](RecordedDeletion) for those
+/// outside the ISR.
 struct DelayedDeleteRecords {
     partition: Arc<Partition>,
     /// The log start offset that the replicas must reach.
@@ -29,6 +36,9 @@ struct DelayedDeleteRecords {
     /// The topic's index in the response; `at` is the partition's.
     topic: usize,
     at: usize,
+    /// Set while the deletion needs a record that the metadata lacks.
+    unrecorded: Option<RecordedDeletion>,
+    is_record_sent: bool,
 }
 
 pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, CloseReason> {
@@ -42,7 +52,14 @@ pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, Clos
             match delete(call, name, partition_index, offset).map_err(|it| retry.record(it)) {
                 Ok((partition, offset)) => {
                     let (topic, at) = (topics.len(), partitions.len());
-                    let waits = DelayedDeleteRecords { partition, offset, topic, at };
+                    let mut waits = DelayedDeleteRecords {
+                        partition,
+                        offset,
+                        topic,
+                        at,
+                        unrecorded: None,
+                        is_record_sent: false,
+                    };
                     if !waits.is_done(&mut result, retry) {
                         waiting.push(waits);
                     }
@@ -57,7 +74,7 @@ pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, Clos
     if waiting.is_empty() {
         return call.reply(&response);
     }
-    let to = call.reply_to();
+    let (to, controller) = (call.reply_to(), call.services().controller().clone());
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     Ok(Outcome::Delayed(Box::pin(async move {
         let (deadline, mut retry) = (Instant::now() + timeout, Retry::default());
@@ -65,13 +82,19 @@ pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, Clos
             let parked = Parked::new();
             waiting.iter().for_each(|waits| waits.partition.waiters().park(&parked));
             retry.attempt(|retry| {
-                waiting.retain(|waits| {
+                waiting.retain_mut(|waits| {
                     !waits.is_done(&mut response.topics[waits.topic].partitions[waits.at], retry)
                 });
             });
-            let now = Instant::now();
-            let is_extended =
-                now >= deadline && !waiting.iter().all(|it| it.partition.deletion_awaits_follower(it.offset));
+            if let Err(why) = record(&controller, &mut waiting).await {
+                for waits in waiting.extract_if(.., |it| it.unrecorded.is_some()) {
+                    waits.fail_unrecorded(&mut response, &why);
+                }
+            }
+            let (now, awaits_record) = (Instant::now(), waiting.iter().any(|it| it.unrecorded.is_some()));
+            let is_extended = now >= deadline
+                && (awaits_record
+                    || !waiting.iter().all(|it| it.partition.deletion_awaits_follower(it.offset)));
             let deadline = if is_extended { deadline + CHECKPOINT_WAIT } else { deadline };
             if waiting.is_empty() || now >= deadline {
                 for waits in &waiting {
@@ -82,9 +105,20 @@ pub(crate) fn handle(call: &Call<'_>, retry: &mut Retry) -> Result<Outcome, Clos
             }
             // Releasing a busy lock wakes nobody.
             let until = if retry.is_blocked() { deadline.min(now + retry.backoff()) } else { deadline };
+            let until = if awaits_record { until.min(now + RECORD_CHECK) } else { until };
             let _ = timeout_at(until, parked.woken()).await;
         }
     })))
+}
+
+/// Sends the records that the deletions need to the controller.
+async fn record(controller: &ControllerHost, waiting: &mut [DelayedDeleteRecords]) -> Result<(), String> {
+    let mut deletions = Vec::new();
+    for waits in waiting.iter_mut().filter(|it| it.unrecorded.is_some() && !it.is_record_sent) {
+        deletions.extend(waits.unrecorded);
+        waits.is_record_sent = true;
+    }
+    controller.record_deletions(&deletions, CHECKPOINT_WAIT).await
 }
 
 /// Returns the requested offset of each partition. For duplicates, the last one wins.
@@ -99,8 +133,18 @@ fn last_offsets(request: &DeleteRecordsRequest) -> BTreeMap<&str, BTreeMap<i32, 
 
 impl DelayedDeleteRecords {
     /// Updates `result` with the low watermark and returns whether the wait is over.
-    fn is_done(&self, result: &mut DeleteRecordsPartitionResult, retry: &mut Retry) -> bool {
-        match self.partition.deletion_progress(self.offset) {
+    fn is_done(&mut self, result: &mut DeleteRecordsPartitionResult, retry: &mut Retry) -> bool {
+        self.unrecorded = None;
+        let progress = match self.partition.deletion_progress(self.offset) {
+            Err(RequestError::Failed(ErrorCode::NotEnoughReplicasAfterAppend)) => {
+                self.partition.deletion_to_record().map(|deletion| {
+                    self.unrecorded = Some(deletion);
+                    -1
+                })
+            }
+            progress => progress,
+        };
+        match progress {
             Ok(low) => {
                 result.low_watermark = low;
                 low >= self.offset
@@ -114,6 +158,13 @@ impl DelayedDeleteRecords {
                 true
             }
         }
+    }
+
+    fn fail_unrecorded(&self, response: &mut DeleteRecordsResponse, why: &str) {
+        debug!("failed to record the deletion of records of {:?}: {why}", self.partition);
+        self.partition.note_wait(Wait::Deletion);
+        let result = &mut response.topics[self.topic].partitions[self.at];
+        result.error_code = ErrorCode::NotEnoughReplicasAfterAppend.code();
     }
 }
 

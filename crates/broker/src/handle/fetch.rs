@@ -92,7 +92,14 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             Ok(context) => context,
             Err(error) => return refuse(call, error),
         };
-    DelayedFetch { thread: call.thread.fetch.clone(), params, context, quotas }.start()
+    DelayedFetch {
+        thread: call.thread.fetch.clone(),
+        params,
+        context,
+        quotas,
+        beyond_end: Default::default(),
+    }
+    .start()
 }
 
 /// Returns the client's quotas, if it has any.

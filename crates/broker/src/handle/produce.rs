@@ -23,7 +23,9 @@ use ottla_records::{BatchHeader, Compression};
 use ottla_transactions::{Producer, Support, TopicPartition};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use uuid::Uuid;
 
+use crate::coordinator::{InterBrokerChannel, LeadershipCheck};
 use crate::handle::verification::{Verification, VerificationResults, needs_verification};
 use crate::metadata::topic_names;
 use crate::partition::delayed_produce::DelayedProduce;
@@ -63,6 +65,8 @@ enum Attempted {
 struct Results {
     response: ProduceResponse,
     delayed: Vec<(DelayedProduce, Option<Sent>)>,
+    /// The sequence gaps, which are final only if this broker still leads.
+    gaps: Vec<(Position, Arc<Partition>)>,
     has_failed: bool,
 }
 
@@ -287,6 +291,12 @@ impl Results {
         let response = &mut partition_responses[position.1];
         *response =
             error.into_response(call, response.index, (name, *topic_id), &mut self.response.node_endpoints);
+        if response.error_code == ErrorCode::OutOfOrderSequenceNumber.code() {
+            match find_partition(call, (name, *topic_id), response.index) {
+                Ok(partition) => self.gaps.push((position, partition)),
+                Err(_) => doubt_gap(response),
+            }
+        }
         sent.map_or(Ok(()), |sent| {
             sent.responded(call.services(), &self.response.responses[position.0], position.1)
         })
@@ -294,15 +304,18 @@ impl Results {
 
     /// Responds, after waiting for flushes and replication if necessary.
     fn finish(self, call: &Call<'_>, acks: i16, timeout: Duration) -> Result<Outcome, CloseReason> {
-        let Results { mut response, delayed, has_failed } = self;
+        let Results { mut response, delayed, gaps, has_failed } = self;
         if acks == 0 {
             return if has_failed { Err(FAILED_WITHOUT_ACKS) } else { Ok(Outcome::NoResponse) };
         }
-        if delayed.is_empty() {
+        if delayed.is_empty() && gaps.is_empty() {
             return call.reply(&response);
         }
         let (to, deadline, thread) = (call.reply_to(), Instant::now() + timeout, call.thread.clone());
         Ok(Outcome::Delayed(Box::pin(async move {
+            if !gaps.is_empty() {
+                Box::pin(confirm_gaps(&thread.services.inter_broker, gaps, &mut response)).await;
+            }
             for (delayed, sent) in delayed {
                 let (topic, partition) = delayed.position;
                 if let Err(error) = delayed.wait(deadline).await {
@@ -319,15 +332,44 @@ impl Results {
     }
 }
 
+/// Replaces OUT_OF_ORDER_SEQUENCE_NUMBER for the partitions whose leadership the followers do not confirm.
+async fn confirm_gaps(
+    channel: &InterBrokerChannel,
+    gaps: Vec<(Position, Arc<Partition>)>,
+    response: &mut ProduceResponse,
+) {
+    let check = LeadershipCheck::new(channel);
+    for ((topic, at), partition) in gaps {
+        if !check.confirms(&partition).await {
+            doubt_gap(&mut response.responses[topic].partition_responses[at]);
+        }
+    }
+}
+
+fn doubt_gap(response: &mut PartitionProduceResponse) {
+    let why = "this broker lacks the producer's previous batch, and its followers have not confirmed that it is still the leader; \
+               nothing was written, so the batch can be sent again";
+    response.error_code = ErrorCode::NotLeaderOrFollower.code();
+    response.error_message = Some(why.to_owned());
+}
+
 fn partition(
     call: &Call<'_>,
     topic: &TopicProduceDataView<'_>,
     index: i32,
 ) -> Result<Arc<Partition>, ErrorCode> {
+    find_partition(call, (topic.name, topic.topic_id), index)
+}
+
+fn find_partition(
+    call: &Call<'_>,
+    (name, id): (&str, Uuid),
+    index: i32,
+) -> Result<Arc<Partition>, ErrorCode> {
     if call.version() >= IDS_FROM {
-        call.services().replicas.by_id(topic.topic_id, index)
+        call.services().replicas.by_id(id, index)
     } else {
-        call.services().replicas.by_name(topic.name, index)
+        call.services().replicas.by_name(name, index)
     }
 }
 

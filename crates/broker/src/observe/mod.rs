@@ -59,6 +59,7 @@ impl Services {
         }));
         seen.notices.extend(self.replicas.brokers().alarms.notices());
         seen.notices.extend(self.cleaners.warnings());
+        seen.notices.extend(self.replicas.wait_notices());
         seen.notices.extend(self.quotas.storage_notice());
         seen.notices.extend(self.authorization.as_ref().and_then(|it| it.opa.as_ref()?.notice()));
         seen.notices.extend(self.tier.iter().flat_map(|tier| tier.warnings()));

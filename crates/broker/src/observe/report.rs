@@ -77,8 +77,15 @@ impl Services {
         report.obstacles = status.obstacles;
         report.notices = first(status.notices);
         let stopped = self.quotas.storage_notice().into_iter().collect();
-        report.other_notices =
-            first([self.replicas.brokers().alarms.notices(), self.cleaners.warnings(), stopped].concat());
+        report.other_notices = first(
+            [
+                self.replicas.brokers().alarms.notices(),
+                self.cleaners.warnings(),
+                self.replicas.wait_notices(),
+                stopped,
+            ]
+            .concat(),
+        );
         report.refusals = first(security::refusals(&self.replicas.brokers().alarms));
         report.connections = self.network.threads().values().map(|it| connections(&it.lock())).sum();
         [report.bytes_in_per_second, report.bytes_out_per_second, report.records_in_per_second] =

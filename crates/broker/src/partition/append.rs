@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_event_loop as event_loop;
@@ -11,7 +12,7 @@ use ottla_protocol::ErrorCode;
 use ottla_records::BatchHeader;
 use parking_lot::MutexGuard;
 
-use super::{AppendRejection, CompressionBuffers, Partition, PendingFlush, State, TransactionCheck};
+use super::{AppendRejection, CompressionBuffers, Partition, PendingFlush, State, TransactionCheck, Wait};
 use crate::storage::nonblocking::RequestError;
 
 /// The interval at which a coordinator's append that waits for a slow disk checks whether it has stalled.
@@ -104,8 +105,11 @@ impl Partition {
             if state.dir.is_full() && !crate::metadata::topic_names::is_needed_to_free_space(&self.topic) {
                 return Err(AppendRejection::Full(state.dir.disk_full_message()));
             }
-            if acks == 1 {
-                self.call(&mut state, |replica, host| replica.admit_unreplicated(host))?;
+            // Each retry of an append that times out would add a duplicate.
+            if acks == 1 && self.has_lease_timeout.load(Ordering::Relaxed) {
+                let admitted = self.call(&mut state, |replica, host| replica.admit_unreplicated(host));
+                admitted.inspect_err(|_| self.note_wait(Wait::Lease))?;
+                self.has_lease_timeout.store(false, Ordering::Relaxed);
             }
             rules
         };

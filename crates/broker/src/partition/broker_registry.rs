@@ -9,9 +9,10 @@ use arc_swap::ArcSwap;
 use foldhash::HashMap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
-use ottla_metadata::image::Topics;
+use ottla_metadata::image::config::ConfigMap;
+use ottla_metadata::image::{ConfigResource, Topics};
 use ottla_quota::replication::Throttle;
-use ottla_replica::{ProducerBatch, ProducerOrder, TopicKey};
+use ottla_replica::{ProducerBatch, ProducerOrder, RecordedDeletion, TopicKey};
 use ottla_replication::leader::Proposal;
 use ottla_replication::{Broker, BrokerId, Brokers};
 use parking_lot::Mutex;
@@ -20,12 +21,13 @@ use uuid::Uuid;
 
 use crate::alarms::Alarms;
 use crate::metadata::deletions::RecordedDeletions;
-use crate::partition::Partition;
 use crate::partition::controller_contact::ControllerContact;
 use crate::partition::fetch_queue::FetchQueue;
 use crate::partition::log_start::LogStartQueues;
 use crate::partition::replication_links::ReplicationLinks;
 use crate::partition::tier::RemoteTier;
+use crate::partition::waits::Waits;
+use crate::partition::{Partition, Wait};
 
 /// A registered broker, as far as replication is concerned.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +59,8 @@ pub(crate) struct BrokerRegistry {
     brokers: ArcSwap<HashMap<BrokerId, RegisteredBroker>>,
     /// The partitions' registrations in the same image.
     topics: ArcSwap<Topics>,
+    /// The cluster-wide settings, which are stored after `topics`.
+    settings: ArcSwap<ConfigMap>,
     /// ISR changes that are waiting to be sent to the controller.
     proposals: Mutex<Vec<Proposed>>,
     proposed: Notify,
@@ -79,6 +83,7 @@ pub(crate) struct BrokerRegistry {
     producer_order: Mutex<ProducerOrder>,
     tier: OnceLock<Weak<dyn RemoteTier>>,
     pub(crate) alarms: Alarms,
+    pub(super) waits: Waits,
     pub(crate) deletions: RecordedDeletions,
     pub(crate) controller_contact: ControllerContact,
 }
@@ -121,6 +126,7 @@ impl BrokerRegistry {
             clock: Instant::now(),
             brokers: ArcSwap::default(),
             topics: ArcSwap::default(),
+            settings: ArcSwap::default(),
             proposals: Mutex::default(),
             proposed: Notify::new(),
             fetch_queue: FetchQueue::default(),
@@ -135,6 +141,7 @@ impl BrokerRegistry {
             tier: OnceLock::new(),
             controller_contact: ControllerContact::default(),
             alarms: Alarms::default(),
+            waits: Waits::default(),
             deletions: RecordedDeletions::default(),
         })
     }
@@ -186,6 +193,7 @@ impl BrokerRegistry {
     /// Updates the brokers from a new metadata image.
     pub(crate) fn update(&self, image: &Image) {
         self.topics.store(Arc::new(image.topics.clone()));
+        self.settings.store(image.configs.of(&ConfigResource::cluster()).cloned().unwrap_or_default());
         let brokers = image.brokers.iter().map(|(id, known)| {
             let broker = Broker {
                 epoch: known.epoch,
@@ -220,11 +228,24 @@ impl BrokerRegistry {
         Some(partition.isr.contains(&self.node_id) || partition.elr().contains(&self.node_id))
     }
 
+    /// See [`Host::is_being_added`](ottla_replica::Host::is_being_added).
+    pub(super) fn is_being_added(&self, topic_id: Uuid, index: i32) -> bool {
+        let topics = self.topics.load();
+        let partition = topics.by_id(topic_id).and_then(|topic| topic.partition(index));
+        partition.is_some_and(|it| it.adding().contains(&self.node_id))
+    }
+
+    /// See [`Host::recorded_deletion`](ottla_replica::Host::recorded_deletion).
+    pub(super) fn recorded_deletion(&self, topic_id: Uuid, index: i32) -> Option<RecordedDeletion> {
+        RecordedDeletion::latest(&self.settings.load(), topic_id, index)
+    }
+
     /// Returns whether the metadata is current, and has all replicas of a partition in its ISR.
-    pub(super) fn is_fully_replicated(&self, topic_id: Uuid, index: i32) -> bool {
+    /// Without a lease, the metadata of a partition with several replicas may be of any age.
+    pub(super) fn is_fully_replicated(&self, topic_id: Uuid, index: i32, has_lease: bool) -> bool {
         let topics = self.has_current_metadata().then(|| self.topics.load());
         let partition = topics.as_ref().and_then(|topics| topics.by_id(topic_id)?.partition(index));
-        partition.is_some_and(|it| it.isr.len() == it.replicas.len())
+        partition.is_some_and(|it| it.isr.len() == it.replicas.len() && (has_lease || it.isr.len() == 1))
     }
 
     pub(crate) fn can_import(&self, id: BrokerId) -> bool {
@@ -265,7 +286,11 @@ impl BrokerRegistry {
     /// See [`ProducerOrder::admits`].
     pub(super) fn admits_first_batch(&self, partition: &Partition, batch: ProducerBatch) -> bool {
         let topic = [TopicKey::of_id(partition.topic_id()), TopicKey::of_name(partition.topic())];
-        self.producer_order.lock().admits(self.now_ms(), (topic, partition.index()), batch)
+        let is_admitted = self.producer_order.lock().admits(self.now_ms(), (topic, partition.index()), batch);
+        if !is_admitted {
+            partition.note_wait(Wait::ProducerOrder);
+        }
+        is_admitted
     }
 
     /// Queues an ISR change for the next AlterPartition request.

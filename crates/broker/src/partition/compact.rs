@@ -45,11 +45,17 @@ impl ReplicaOwner for CleanerAccess<'_> {
     }
 
     fn is_fully_replicated(&self) -> bool {
-        self.partition.brokers.is_fully_replicated(self.partition.topic_id, self.partition.index)
+        self.partition.is_fully_replicated()
     }
 }
 
 impl Partition {
+    /// See [`ReplicaOwner::is_fully_replicated`].
+    pub(super) fn is_fully_replicated(&self) -> bool {
+        let has_lease = self.brokers.now_ms() < self.io.load().lease_until_ms();
+        self.brokers.is_fully_replicated(self.topic_id, self.index, has_lease)
+    }
+
     /// Returns whether the partition is open, has a compacting cleanup policy and is not moving.
     pub(crate) fn is_compacted(&self) -> bool {
         let state = self.state.lock();
@@ -79,7 +85,10 @@ impl Partition {
         loop {
             match cleaning.step(&mut access, compactor, throttle)? {
                 CleaningStep::GoesOn => {}
-                CleaningStep::Done(compacted) => return Ok(Some(compacted)),
+                CleaningStep::Done(compacted) => {
+                    self.note_kept_tombstones(cleaning.has_kept_expired());
+                    return Ok(Some(compacted));
+                }
                 CleaningStep::Stopped => return Ok(None),
             }
         }

@@ -3,6 +3,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
@@ -10,7 +11,7 @@ use ottla_replica::LEASE_WAIT_MS;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::partition::wait::Parked;
-use crate::partition::{Appended, Partition, PendingFlush};
+use crate::partition::{Appended, Partition, PendingFlush, Wait};
 use crate::storage::nonblocking::Retry;
 
 /// The interval at which a wait for a flush checks whether the disk has stalled.
@@ -109,6 +110,10 @@ impl DelayedProduce {
             }
             let now = Instant::now();
             if now >= deadline {
+                if !acks_all {
+                    partition.has_lease_timeout.store(true, Ordering::Relaxed);
+                    partition.note_wait(Wait::Lease);
+                }
                 return Err(ErrorCode::RequestTimedOut);
             }
             // Releasing a busy lock wakes nobody.

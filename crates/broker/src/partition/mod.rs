@@ -33,9 +33,10 @@ mod table;
 pub(crate) mod tests;
 pub(crate) mod tier;
 pub(crate) mod wait;
+mod waits;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use crossbeam_utils::atomic::AtomicCell;
@@ -58,6 +59,7 @@ pub(crate) use relocate::{Copied, Relocation};
 pub(crate) use replica_manager::ReplicaManager;
 pub(crate) use summary::{LeaderMetrics, PartitionMetrics, PendingResignation};
 pub(crate) use table::PartitionTable;
+pub(crate) use waits::Wait;
 
 use ottla_metrics::{TopicTotals, TopicTraffic};
 
@@ -84,6 +86,8 @@ pub(crate) struct Partition {
     summary: Mutex<Summary>,
     /// The number of [`PendingResignation`]s.
     pending_resignations: AtomicU32,
+    /// Whether an `acks=1` produce has timed out without the lease. Further ones are then checked before they are appended.
+    has_lease_timeout: AtomicBool,
     /// Orders the [`QueuedAppend`]s, so that the partition takes one thread of its directory at most.
     write_queue: Mutex<WriteQueue<Arc<tokio::sync::Notify>>>,
     waiters: Waiters,

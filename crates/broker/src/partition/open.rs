@@ -134,6 +134,7 @@ impl Partition {
                 doomed_segments: None,
             }),
             pending_resignations: AtomicU32::new(0),
+            has_lease_timeout: false.into(),
             write_queue: Mutex::default(),
             waiters: Waiters::default(),
             schema_validation,

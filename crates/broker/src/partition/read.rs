@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
-use ottla_replica::{FetchRead, Producer, TierHold};
+use ottla_replica::{FetchRead, Producer, RecordedDeletion, TierHold};
 use ottla_replication::follower::Fetch;
 
 use super::replica_host::ReplicaHost;
@@ -126,7 +126,19 @@ impl Partition {
 
     /// Returns the low watermark for a DeleteRecords request that waits for `offset`.
     pub(crate) fn deletion_progress(&self, offset: i64) -> Result<i64, RequestError> {
-        Ok(self.lock_for_request()?.replica.deletion_progress(offset)?)
+        let mut state = self.lock_for_request()?;
+        Ok(self.call(&mut state, |replica, host| replica.recorded_deletion_progress(offset, host))?)
+    }
+
+    /// See [`Replica::deletion_to_record`](ottla_replica::Replica::deletion_to_record).
+    pub(crate) fn deletion_to_record(&self) -> Result<RecordedDeletion, RequestError> {
+        let deletion = self.lock_for_request()?.replica.deletion_to_record(self.topic_id, self.index);
+        Ok(deletion.ok_or(ErrorCode::NotLeaderOrFollower)?)
+    }
+
+    /// Returns whether the record of a deletion is known to be no longer needed.
+    pub(crate) fn has_outlived(&self, deletion: &RecordedDeletion) -> bool {
+        self.state.try_lock().is_some_and(|state| state.replica.has_outlived(deletion))
     }
 
     /// Returns whether a deletion up to `offset` is known to wait for a follower, and not only for this broker's disk.

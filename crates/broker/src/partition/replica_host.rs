@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_log::Error;
 use ottla_quota::replication;
-use ottla_replica::{Host, ProducerBatch};
+use ottla_replica::{Host, ProducerBatch, RecordedDeletion};
 use ottla_replication::{Broker, BrokerId, Brokers};
 
 use super::{Partition, State};
@@ -60,6 +60,14 @@ impl Host for ReplicaHost<'_> {
 
     fn is_electable(&self, leader_epoch: i32) -> Option<bool> {
         self.partition.brokers.is_electable(self.partition.topic_id, self.partition.index, leader_epoch)
+    }
+
+    fn is_being_added(&self) -> bool {
+        self.partition.brokers.is_being_added(self.partition.topic_id, self.partition.index)
+    }
+
+    fn recorded_deletion(&self) -> Option<RecordedDeletion> {
+        self.partition.brokers.recorded_deletion(self.partition.topic_id, self.partition.index)
     }
 
     fn reports_flushes(&self) -> bool {

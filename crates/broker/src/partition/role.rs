@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_config::TopicRules;
+use ottla_protocol::ErrorCode;
 use ottla_replication::BrokerId;
 use ottla_replication::leader::{AlterPartitionResult, Assignment, Proposal, Remote};
 
@@ -76,6 +77,13 @@ impl Partition {
     /// `required` is the offset after its last record.
     pub(crate) fn acked(&self, leader_epoch: i32, required: i64) -> Result<bool, RequestError> {
         Ok(self.lock_for_request()?.replica.acked(leader_epoch, required).transpose()?.is_some())
+    }
+
+    /// Returns the leader epoch, and the followers that must [confirm](ottla_replica::Replica::leadership_witnesses) it.
+    pub(crate) fn leadership_witnesses(&self) -> Result<(i32, Vec<BrokerId>), RequestError> {
+        let state = self.lock_for_request()?;
+        let witnesses = state.replica.leadership_witnesses().filter(|_| !self.is_deposed());
+        Ok((state.replica.leader_epoch(), witnesses.ok_or(ErrorCode::NotLeaderOrFollower)?))
     }
 
     /// Like [`Partition::acked`], for `acks=1`.

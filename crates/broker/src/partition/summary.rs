@@ -216,9 +216,11 @@ impl Partition {
         self.has_pending_resignation() && matches!(self.summary.lock().role, Role::Leader { .. })
     }
 
+    /// Returns whether the leader's lease holds or is waived.
     pub(super) fn has_lease(&self) -> bool {
-        let now_ms = self.brokers.now_ms();
-        now_ms < self.io.load().lease_until_ms() && self.brokers.controller_contact.is_open(now_ms)
+        let (io, now_ms) = (self.io.load(), self.brokers.now_ms());
+        let is_held = now_ms < io.lease_until_ms() && self.brokers.controller_contact.is_open(now_ms);
+        is_held || io.is_lease_waived()
     }
 
     /// Returns whether the records of `leader_epoch` before offset `end` may be acknowledged although no follower has them,

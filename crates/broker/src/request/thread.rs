@@ -52,8 +52,10 @@ pub(crate) struct NetThread {
 
 impl NetThread {
     pub(crate) fn new(services: Arc<Services>, memory: RequestMemory, name: &str) -> NetThread {
-        let (limits, fetch) =
-            (Limits::of(&services.config.current()), FetchThread::new(services.replicas.clone()));
+        let (limits, fetch) = (
+            Limits::of(&services.config.current()),
+            FetchThread::new(services.replicas.clone(), services.inter_broker.clone()),
+        );
         let metrics = services.network.thread(name);
         NetThread { services, limits, memory, fetch, metrics, started: Instant::now() }
     }

@@ -1,7 +1,7 @@
 //! The queues of one log directory. Work that may wait for its disk runs there, so that it delays no other directory.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use ottla_config::NodeConfig;
 
@@ -29,6 +29,8 @@ pub(crate) struct DirIo {
     max_queued_bytes: AtomicUsize,
     /// The end of the lease of the leaders in this directory, by the clock of the broker registry.
     lease_until_ms: AtomicI64,
+    /// Whether they acknowledge `acks=1` without a lease, because no controller responds.
+    is_lease_waived: AtomicBool,
 }
 
 /// Memory for records that wait for the directory. Dropping it releases the memory.
@@ -49,6 +51,7 @@ impl Default for DirIo {
             queued_bytes: AtomicUsize::new(0),
             max_queued_bytes: AtomicUsize::new(usize::MAX),
             lease_until_ms: AtomicI64::new(i64::MIN),
+            is_lease_waived: AtomicBool::new(false),
         }
     }
 }
@@ -104,6 +107,14 @@ impl DirIo {
 
     pub(crate) fn set_lease_until_ms(&self, until_ms: i64) {
         self.lease_until_ms.store(until_ms, Ordering::Release);
+    }
+
+    pub(crate) fn is_lease_waived(&self) -> bool {
+        self.is_lease_waived.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_lease_waived(&self, is_waived: bool) {
+        self.is_lease_waived.store(is_waived, Ordering::Release);
     }
 
     /// Waits until all queued work is done. Later work is dropped.

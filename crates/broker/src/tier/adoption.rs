@@ -14,6 +14,8 @@ use crate::partition::Partition;
 
 /// How long a leader that has no reason to suspect a loss waits for the metadata before it accepts appends.
 const LOAD_WAIT: Duration = Duration::from_secs(5);
+/// How long such a leader searches the store if its log is empty.
+const SEARCH_WAIT: Duration = Duration::from_secs(2);
 /// The most segments that are recorded in one batch.
 const BATCH_SEGMENTS: usize = 256;
 const STALLED: &str = "its log directory does not respond";
@@ -60,6 +62,19 @@ impl RemoteLogManager {
         } else if hold == TierHold::All {
             self.metadata.catch_up(&name).await?;
         }
+        if hold == TierHold::Writes && partition.log_end() == 0 {
+            // Nothing suggests a loss, so an outage of the store or of the metadata must not keep the partition from serving.
+            match timeout(SEARCH_WAIT, self.search_store(partition)).await {
+                Ok(Ok(stored)) => self.record(partition, &stored).await?,
+                failed => {
+                    let why =
+                        failed.ok().and_then(Result::err).unwrap_or_else(|| "it does not respond".to_owned());
+                    warn!(
+                        "failed to search the store for segments of the empty partition {partition:?}: {why}; assuming none"
+                    );
+                }
+            }
+        }
         let is_longer = |remote: &Arc<RemoteLog>| remote.finished_from(partition.log_end()).next().is_some();
         if hold != TierHold::None
             && partition.log_start() == partition.log_end()
@@ -79,6 +94,18 @@ impl RemoteLogManager {
             adopted.await.ok_or(STALLED)?.map_err(|error| error.to_string())?;
         }
         Ok(())
+    }
+
+    /// Like [`RemoteLogManager::unrecorded_segments`], with the latest metadata.
+    async fn search_store(&self, partition: &Partition) -> Result<Vec<Arc<RemoteSegment>>, String> {
+        let name = partition.topic_id_partition();
+        if self.metadata.exists() {
+            self.metadata.catch_up(&name).await?;
+        }
+        match self.metadata.remote_log(&name) {
+            Some(remote) => self.unrecorded_segments(partition, &remote).await,
+            None => Ok(Vec::new()),
+        }
     }
 
     /// Returns the whole segments in the store that the metadata lacks, because it may have been lost with the log.

@@ -105,7 +105,11 @@ impl TieredStorage {
 
     /// Returns health warnings.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        [self.manager.metadata.warnings(), self.manager.alarms.messages(|_| true)].concat()
+        let outage = self.manager.outage().map(|why| {
+            format!("the remote store is unavailable: {why}; nothing is uploaded, and local segments may be kept until it responds")
+        });
+        [self.manager.metadata.warnings(), self.manager.alarms.messages(|_| true), Vec::from_iter(outage)]
+            .concat()
     }
 }
 

@@ -162,9 +162,14 @@ impl RemoteLogManager {
     }
 
     fn store_error(&self) -> Option<String> {
+        self.outage().or_else(|| self.alarms.get(Subject::Store))
+    }
+
+    /// Returns why the store takes no requests, or no writes.
+    pub(super) fn outage(&self) -> Option<String> {
         match &*self.store.borrow() {
             StoreState::Down(why) | StoreState::NoWrites(why) => Some(why.clone()),
-            StoreState::Unchecked | StoreState::Up => self.alarms.get(Subject::Store),
+            StoreState::Unchecked | StoreState::Up => None,
         }
     }
 }

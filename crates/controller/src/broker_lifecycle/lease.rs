@@ -1,6 +1,8 @@
 //! The leader lease: the time for which a broker knows that it has not been replaced through its own failure or request.
 //!
-//! Without it, records that only this broker has may be truncated, so `acks=1` waits for the ISR.
+//! Without it, records that only this broker has may be truncated, so `acks=1` waits for the ISR. That wait must not turn an outage
+//! of the controllers into one of the brokers. The lease is therefore waived once the heartbeats get no response, and the broker
+//! then acknowledges as Apache Kafka does.
 
 use ottla_records::mutant;
 use uuid::Uuid;
@@ -11,8 +13,13 @@ pub(super) struct Lease {
     until_ms: Option<i64>,
     /// The directories whose leaderships the controller may move, because a heartbeat has reported them.
     withheld: Vec<Uuid>,
+    /// Those of them whose leaderships the broker has offered.
+    offered: Vec<Uuid>,
     /// The send time and the reported directories of the heartbeat in flight, unless the lease was revoked since.
     requested: Option<(i64, Vec<Uuid>)>,
+    /// The send time of the first heartbeat since the last response of an active controller.
+    unanswered_since_ms: Option<i64>,
+    is_waived: bool,
 }
 
 impl Lease {
@@ -20,6 +27,17 @@ impl Lease {
     pub(super) fn until_ms(&self, dir: Uuid) -> i64 {
         let is_withheld = self.withheld.contains(&dir) && !mutant::is("lease-outlives-offer");
         self.until_ms.filter(|_| !is_withheld).unwrap_or(i64::MIN)
+    }
+
+    /// Returns whether the leaders in a directory need no lease.
+    pub(super) fn is_waived(&self, dir: Uuid) -> bool {
+        self.is_waived && !self.offered.contains(&dir)
+    }
+
+    /// Notes an offer of the leaderships in these directories.
+    pub(super) fn offer(&mut self, dirs: &[Uuid]) {
+        self.offered.retain(|dir| !dirs.contains(dir));
+        self.offered.extend(dirs);
     }
 
     /// Returns whether the lease holds for the directories that are not withheld.
@@ -32,11 +50,24 @@ impl Lease {
         self.withheld.retain(|dir| !dirs.contains(dir));
         self.withheld.extend(&dirs);
         self.requested = Some((now_ms, dirs));
+        self.unanswered_since_ms.get_or_insert(now_ms);
+    }
+
+    /// Notes that no active controller has responded to that heartbeat, and waives the lease if none has for `patience_ms`.
+    pub(super) fn unanswered(&mut self, now_ms: i64, patience_ms: i64) {
+        self.is_waived = self.unanswered_since_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms);
+    }
+
+    /// Notes that an active controller has accepted or rejected that heartbeat.
+    pub(super) fn answered(&mut self) {
+        self.unanswered_since_ms = None;
+        self.is_waived = false;
     }
 
     /// Notes that the controller has accepted that heartbeat, and that the broker knows of every leadership it has lost.
     pub(super) fn renew(&mut self, duration_ms: i64) {
         if let Some((sent_ms, dirs)) = self.requested.take() {
+            self.offered.retain(|dir| dirs.contains(dir));
             (self.until_ms, self.withheld) = (Some(sent_ms + duration_ms), dirs);
         }
     }

@@ -264,6 +264,13 @@ impl BrokerLifecycle {
         self.lease.until_ms(dir)
     }
 
+    /// Returns whether the leaders in a log directory may acknowledge such records without a lease, because no controller responds.
+    /// Apply it together with [`BrokerLifecycle::lease_until_ms`].
+    #[must_use]
+    pub fn is_lease_waived(&self, dir: Uuid) -> bool {
+        matches!(self.phase, Phase::Running) && !self.waits_for_followers() && self.lease.is_waived(dir)
+    }
+
     /// Returns whether the outcome of request `id` is still needed.
     #[must_use]
     pub fn awaits(&self, id: u64) -> bool {
@@ -285,7 +292,7 @@ impl BrokerLifecycle {
     }
 
     /// Starts the controlled shutdown of a registered broker. It keeps its leaderships until the ISRs have what it has
-    /// acknowledged, or a follower that lacks it would have been fenced.
+    /// acknowledged, for a second at most.
     pub fn begin_shutdown(&mut self, now_ms: i64) {
         if matches!(self.phase, Phase::Leaving(_) | Phase::Ended(_)) {
             return;
@@ -362,7 +369,10 @@ impl BrokerLifecycle {
             Phase::Running if std::mem::take(&mut self.is_offer_due) => {
                 let unwritable = ids_in(&self.reported, &[DirState::Unwritable]);
                 return match offers::request(host, self.settings.broker_id, &unwritable) {
-                    Some(request) => self.send(LifecycleRequest::Offer(request), interval_ms),
+                    Some(request) => {
+                        self.lease.offer(&unwritable);
+                        self.send(LifecycleRequest::Offer(request), interval_ms)
+                    }
                     None => self.next_step(now_ms, host),
                 };
             }
@@ -425,7 +435,13 @@ impl BrokerLifecycle {
 
     /// Half a session. The other half covers a deposed controller that still responds, while its successor's session runs.
     fn lease_ms(&self) -> i64 {
-        if mutant::is("lease-never-expires") { i64::MAX / 4 } else { self.settings.session_timeout_ms / 2 }
+        self.settings.session_timeout_ms / 2
+    }
+
+    /// Notes a request that no active controller has responded to. If the heartbeats simply stop getting responses, the lease is
+    /// waived before it expires. If their connection breaks, a proxy has one heartbeat interval to restart.
+    fn controller_unreachable(&mut self, now_ms: i64, host: &impl LifecycleHost) {
+        self.lease.unanswered(now_ms, host.heartbeat_interval_ms().min(self.lease_ms() / 2));
     }
 
     fn heartbeat(
@@ -511,6 +527,7 @@ impl BrokerLifecycle {
             (_, LifecycleResponse::Failed(why)) => {
                 self.log_error(format!("failed to send a heartbeat to the controller: {why}"));
                 self.pause_ms = Some(URGENT_INTERVAL_MS);
+                self.controller_unreachable(now_ms, host);
             }
             (_, LifecycleResponse::Register(response)) => {
                 let code = error_of(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
@@ -527,6 +544,7 @@ impl BrokerLifecycle {
         response: &BrokerHeartbeatResponse,
         host: &impl LifecycleHost,
     ) {
+        self.lease.answered();
         // At older metadata versions the controller ignores failed directories. Only stopping moves their leaderships.
         if host.image().metadata_version().has_directories() {
             self.unreported.reported(&ids_in(&self.reported, &[DirState::Offline]));
@@ -561,8 +579,10 @@ impl BrokerLifecycle {
         let rejected = format!("the controller rejected a heartbeat: {}", code.name());
         self.pause_ms = Some(BACKOFF_MS);
         if is_transient(code) {
+            self.controller_unreachable(now_ms, host);
             return self.log_error(rejected);
         }
+        self.lease.answered();
         self.lease.revoke();
         match (&self.phase, code) {
             (Phase::Leaving(_), _) => {

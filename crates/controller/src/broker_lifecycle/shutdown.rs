@@ -7,8 +7,9 @@
 
 use super::LifecycleHost;
 
-/// How long the broker waits for its followers beforehand: a little longer than Kafka's default session timeout.
-pub(super) const DRAIN_MS: i64 = 10_000;
+/// How long the broker waits for its followers beforehand. A healthy follower needs one fetch, and a failed one must not delay
+/// the shutdown.
+pub(super) const DRAIN_MS: i64 = 1_000;
 /// The time limit. The broker stops after it regardless.
 pub(super) const TIMEOUT_MS: i64 = 5_000;
 /// The final part of that limit, in which the broker requests fencing even if other brokers have not seen the new leaders.

@@ -125,6 +125,16 @@ impl Broker {
         request
     }
 
+    fn time_out(&mut self) {
+        let (id, _) = self.next().unwrap();
+        self.now_ms += self.host.heartbeat_interval_ms();
+        self.respond(id, LifecycleResponse::Failed("timed out".into()));
+    }
+
+    fn waivers(&self) -> [bool; 2] {
+        DIRS.map(|dir| self.lifecycle.is_lease_waived(dir))
+    }
+
     fn leases(&self) -> [bool; 2] {
         DIRS.map(|dir| self.now_ms < self.lifecycle.lease_until_ms(dir))
     }
@@ -180,6 +190,46 @@ fn the_lease_counts_from_the_send_time_and_ends_with_the_connection() {
     assert_eq!(broker.leases(), [true, true]);
     broker.lifecycle.connection_lost();
     assert_eq!(broker.leases(), [false, false]);
+}
+
+#[test]
+fn the_lease_is_waived_before_it_expires_if_no_controller_responds() {
+    let mut broker = Broker::running();
+    broker.heartbeat(true);
+    broker.time_out();
+    assert_eq!((broker.leases(), broker.waivers()), ([true, true], [true, true]));
+    broker.lifecycle.connection_lost();
+    assert_eq!(broker.waivers(), [true, true], "a controller that keeps crashing changes nothing");
+    broker.heartbeat(false);
+    assert_eq!((broker.leases(), broker.waivers()), ([false, false], [false, false]), "it may be replaced");
+}
+
+#[test]
+fn a_quick_failure_of_a_heartbeat_waives_no_lease() {
+    let mut broker = Broker::running();
+    broker.lifecycle.connection_lost();
+    let (id, _) = broker.next().unwrap();
+    broker.respond(id, LifecycleResponse::Failed("refused".into()));
+    assert_eq!(broker.waivers(), [false, false]);
+    broker.time_out();
+    assert_eq!(broker.waivers(), [true, true]);
+}
+
+#[test]
+fn the_lease_is_not_waived_for_leaderships_that_the_broker_gives_up() {
+    let mut broker = Broker::running();
+    broker.host.states[0] = DirState::Unwritable;
+    broker.time_out();
+    assert_eq!(broker.waivers(), [true, true], "without a controller, nothing was offered");
+    broker.heartbeat(true);
+    for _ in ["the offer", "a heartbeat"] {
+        broker.time_out();
+    }
+    assert_eq!(broker.waivers(), [false, true]);
+    broker.lifecycle.begin_shutdown(broker.now_ms);
+    assert_eq!(broker.waivers(), [false, false]);
+    broker.time_out();
+    assert_eq!(broker.waivers(), [false, false]);
 }
 
 #[test]
@@ -292,7 +342,7 @@ fn no_leadership_is_given_up_before_the_isr_has_the_acknowledged_records() {
         assert_eq!(broker.leases(), [false, false]);
         broker.host.has_unreplicated_acks = !is_replicated;
         while !broker.heartbeat(true).want_shut_down {}
-        assert_eq!(broker.now_ms - began_ms, if is_replicated { 100 } else { 10_000 });
+        assert_eq!(broker.now_ms - began_ms, if is_replicated { 100 } else { 1_000 });
     }
 }
 

@@ -181,7 +181,7 @@ impl Importer {
         Ok(true)
     }
 
-    /// Records that the source has no batches between `from` and `to`. Returns false as [`Importer::append`] does.
+    /// Records that the source has deleted its records before `to`, when the copy ended at `from`. Returns false as [`Importer::append`] does.
     pub fn skip(&mut self, id: &PartitionId, from: Offset, to: Offset) -> bool {
         let queue = self.partitions.get_mut(id).and_then(|partition| partition.queue.as_mut());
         queue.filter(|queue| queue.end() == from).map(|queue| queue.skip(to)).is_some()
@@ -267,23 +267,25 @@ impl Importer {
 
     fn next_request(&mut self, id: &PartitionId) -> Option<Request> {
         let (partition, topic) = (self.partitions.get_mut(id)?, self.topics.get_mut(&id.topic)?);
+        let mut follows_deletion = false;
         let command = match (&self.release, &partition.queue) {
             (Some(release), _) => release.command(id)?,
             (None, _) if topic.state.phase != Phase::Copying => return None,
             (None, None) => Command::Inspect,
             (None, Some(queue)) => {
-                let (command, epoch) = queue.next_append()?;
-                if epoch >= partition.leader_epoch {
-                    topic.wanted_epochs.insert(id.index, epoch.saturating_add(EPOCH_MARGIN));
+                let append = queue.next_append()?;
+                if append.max_epoch >= partition.leader_epoch {
+                    topic.wanted_epochs.insert(id.index, append.max_epoch.saturating_add(EPOCH_MARGIN));
                     self.due_topics.insert(id.topic.clone());
                     return None;
                 }
-                command
+                follows_deletion = append.follows_deletion;
+                append.command
             }
         };
         partition.turn.is_in_flight = true;
         partition.is_finishing = self.release.is_some();
-        Some(topic.request(command))
+        Some(Request { follows_deletion, ..topic.request(command) })
     }
 
     fn next_change(&mut self, name: &str) -> Option<TopicChange> {

@@ -18,6 +18,16 @@ struct Chunk {
     /// The offset after the last batch.
     end: Offset,
     max_epoch: LeaderEpoch,
+    /// The source's log start offset, if it has passed the end of the previous chunk. Otherwise 0.
+    deleted_end: Offset,
+}
+
+/// The next append of a partition.
+pub(super) struct NextAppend {
+    pub(super) command: Command,
+    pub(super) max_epoch: LeaderEpoch,
+    /// See [`Request::follows_deletion`](crate::command::Request::follows_deletion).
+    pub(super) follows_deletion: bool,
 }
 
 /// Batches stay here until they are committed, because a new leader may lack them.
@@ -30,12 +40,21 @@ pub(super) struct Queue {
     /// The leader's log end offset at its last report.
     log_end: Offset,
     committed: Offset,
+    /// [`Chunk::deleted_end`] of the next chunk.
+    deleted_end: Offset,
 }
 
 impl Queue {
     pub(super) fn new(report: &Report) -> Queue {
         let end = report.end_offset;
-        Queue { chunks: VecDeque::new(), start: end, end, log_end: end, committed: report.high_watermark }
+        Queue {
+            chunks: VecDeque::new(),
+            start: end,
+            end,
+            log_end: end,
+            committed: report.high_watermark,
+            deleted_end: 0,
+        }
     }
 
     pub(super) fn end(&self) -> Offset {
@@ -51,7 +70,10 @@ impl Queue {
     }
 
     pub(super) fn skip(&mut self, to: Offset) {
-        self.end = self.end.max(to);
+        if to > self.end {
+            self.end = to;
+            self.deleted_end = to;
+        }
     }
 
     /// The leader verifies the checksums.
@@ -67,19 +89,23 @@ impl Queue {
             rest = &rest[entry.bytes().len()..];
         }
         if !batches.is_empty() {
-            self.chunks.push_back(Chunk { batches, end, max_epoch });
+            let deleted_end = std::mem::take(&mut self.deleted_end);
+            self.chunks.push_back(Chunk { batches, end, max_epoch, deleted_end });
             self.end = end;
         }
         Ok(())
     }
 
-    /// Returns the next append and its highest leader epoch. One without batches waits for the high watermark.
-    pub(super) fn next_append(&self) -> Option<(Command, LeaderEpoch)> {
+    /// Returns the next append. One without batches waits for the high watermark.
+    pub(super) fn next_append(&self) -> Option<NextAppend> {
         let (mut batches, mut size, mut max_epoch) = (Vec::new(), 0, -1);
+        let mut follows_deletion = false;
         for chunk in self.chunks.iter().filter(|chunk| chunk.end > self.log_end) {
-            if size > 0 && size + chunk.batches.len() > APPEND_BYTES {
+            let is_after_gap = chunk.deleted_end > self.log_end;
+            if size > 0 && (is_after_gap || size + chunk.batches.len() > APPEND_BYTES) {
                 break;
             }
+            follows_deletion |= is_after_gap;
             let mut at = 0;
             while let Ok(entry) = Entry::parse(&chunk.batches[at..])
                 && entry.last_offset() < self.log_end
@@ -90,7 +116,8 @@ impl Queue {
             (size, max_epoch) = (size + chunk.batches.len() - at, max_epoch.max(chunk.max_epoch));
         }
         let is_needed = size > 0 || self.committed < self.log_end;
-        is_needed.then_some((Command::Append { end_offset: self.log_end, batches }, max_epoch))
+        let command = Command::Append { end_offset: self.log_end, batches };
+        is_needed.then_some(NextAppend { command, max_epoch, follows_deletion })
     }
 
     /// Drops the committed batches and returns their size. Returns `None` if the queue does not continue the leader's log.

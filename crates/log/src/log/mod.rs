@@ -96,6 +96,10 @@ pub struct Log {
     first_dirty: Offset,
     /// The first offset that may not match the leader's log; see [`Log::confirm`].
     unconfirmed: Offset,
+    /// See [`Log::is_partial_copy`].
+    is_partial_copy: bool,
+    /// See [`Log::was_created`].
+    was_created: bool,
     /// See [`Log::set_hold`].
     hold: Option<Offset>,
     /// Whether the producer state may lack copied producers that the batches have.

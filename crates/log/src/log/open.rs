@@ -216,10 +216,16 @@ impl Log {
         }
         let (mut log, _) = Log::open(dir, partition, options)?;
         log.new_dir = true;
+        log.was_created = true;
         if let Some(id) = topic_id.filter(|_| log.topic_id.is_none()) {
             log.set_topic_id(id)?;
         }
         Ok(log)
+    }
+
+    /// Returns whether this log comes from [`Log::create`], and not from an earlier run.
+    pub fn was_created(&self) -> bool {
+        self.was_created
     }
 
     /// Opens the log in an existing partition directory. Unless `options.clean` is set, runs recovery, which
@@ -458,6 +464,8 @@ impl Log {
             recovery_point: options.recovery_point.max(0),
             first_dirty: 0,
             unconfirmed: Offset::MAX,
+            is_partial_copy: false,
+            was_created: false,
             hold: None,
             has_forgotten: false,
             recent: RecentBatches::default(),

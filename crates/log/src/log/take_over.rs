@@ -64,6 +64,7 @@ impl Log {
         self.producers.snapshot_offset = snapshot_offset;
         self.set_high_watermark(before.high_watermark);
         self.unconfirmed = before.unconfirmed;
+        self.is_partial_copy = before.is_partial_copy;
         self.hold = before.hold;
         self.has_forgotten |= before.has_forgotten;
         self.truncations = before.truncations.wrapping_add(1);

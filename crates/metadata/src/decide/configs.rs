@@ -199,7 +199,7 @@ impl View<'_> {
         // A client that does not know these keys, or cannot read the secret among them, must not remove them.
         let is_kept = |key: &str| match resource.kind {
             TOPIC => key == STATE_KEY || key.starts_with(super::mirrors::KEY_PREFIX),
-            _ => key == super::schemas::CHECKPOINT_KEY,
+            _ => crate::image::config::is_cluster_state(key),
         };
         let omitted = current.keys().filter(|key| !new.contains_key(*key) && !is_kept(key));
         let gone: Vec<Change> = omitted.map(|key| (key.clone(), None)).collect();

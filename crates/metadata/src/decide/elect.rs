@@ -1,5 +1,6 @@
 //! Leader elections: after broker state changes, on request (ElectLeaders), and periodic.
 
+use ottla_base::import::{ImportState, Phase, STATE_KEY};
 use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
@@ -9,7 +10,7 @@ use ottla_protocol::messages::elect_leaders_response::{
 use uuid::Uuid;
 
 use super::{ApiError, ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
-use crate::image::{Partition, Topic};
+use crate::image::{ConfigResource, Partition, Topic};
 
 /// An Ottla-only election type that moves leadership away from the current leader. A broker requests it when
 /// its disk is full or stalled, after a heartbeat has reported that. Apache Kafka's controllers reject it.
@@ -88,8 +89,11 @@ impl<'a> View<'a> {
             }
         };
         let mut records = Vec::new();
-        let report = |partition_id, result: Result<(), ApiError>| {
+        let report = |topic: &str, partition_id, result: Result<(), ApiError>| {
+            let is_unclean = election == Election::Unclean && result.is_ok();
             let (error_code, error_message) = outcome(result);
+            let remedy = is_unclean.then(|| self.unclean_election_remedy(topic)).flatten();
+            let error_message = remedy.map(str::to_owned).or(error_message);
             PartitionResult { partition_id, error_code, error_message }
         };
         match &request.topic_partitions {
@@ -100,7 +104,7 @@ impl<'a> View<'a> {
                         let result = self.elect(&topic.name, index, election, &mut records);
                         let needless = matches!(&result, Err(r) if r.code == ErrorCode::ElectionNotNeeded);
                         if !needless {
-                            results.push(report(index, result));
+                            results.push(report(&topic.name, index, result));
                         }
                     }
                     response.replica_election_results.push(ReplicaElectionResult {
@@ -111,8 +115,9 @@ impl<'a> View<'a> {
             }
             Some(topics) => {
                 for topic in topics {
-                    let elect =
-                        |&index: &i32| report(index, self.elect(&topic.topic, index, election, &mut records));
+                    let elect = |&index: &i32| {
+                        report(&topic.topic, index, self.elect(&topic.topic, index, election, &mut records))
+                    };
                     response.replica_election_results.push(ReplicaElectionResult {
                         topic: topic.topic.clone(),
                         partition_result: topic.partitions.iter().map(elect).collect(),
@@ -129,10 +134,43 @@ impl<'a> View<'a> {
         Decision::of(records, response)
     }
 
-    /// Returns the log directory of a partition's leader, if that broker has reported it as cordoned.
-    fn cordoned_dir_of_leader(&self, partition: &Partition) -> Option<Uuid> {
-        let cordoned = self.image.broker(partition.leader)?.cordoned.as_ref()?;
-        partition.directory(partition.leader).filter(|dir| cordoned.contains(dir))
+    /// Returns what an operator must do after an unclean election of a topic that it breaks. Such a topic has no automatic ones,
+    /// whatever its `unclean.leader.election.enable`.
+    pub(super) fn unclean_election_remedy(&self, topic: &str) -> Option<&'static str> {
+        if mutant::is("copy-elected-uncleanly") {
+            None
+        } else if self.is_copy(topic) {
+            Some(
+                "The replicas of this copy may now differ. Before a failover or the end of the restore, delete the topic: its mirror \
+                 then copies it again, and so does another `ottla restore`.",
+            )
+        } else if topic == "_schemas" || self.has_schemas(topic) {
+            Some(
+                "The newest schemas may be lost, and their IDs could be given to other schemas. Register no schema until you have \
+                 followed \"If schemas are lost\" in the schema registry guide.",
+            )
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether a restore or mirror writes the topic. The source of a promotion has an import state too.
+    fn is_copy(&self, topic: &str) -> bool {
+        let state = self.image.configs.get(&ConfigResource::topic(topic), STATE_KEY);
+        state
+            .and_then(|text| text.parse::<ImportState>().ok())
+            .is_some_and(|state| state.phase >= Phase::Copying)
+    }
+
+    /// Returns the log directory of a partition's replica, if its broker has reported it as cordoned.
+    fn cordoned_dir(&self, partition: &Partition, replica: i32) -> Option<Uuid> {
+        let cordoned = self.image.broker(replica)?.cordoned.as_ref()?;
+        partition.directory(replica).filter(|dir| cordoned.contains(dir))
+    }
+
+    fn is_preferred_replica_cordoned(&self, partition: &Partition) -> bool {
+        let preferred = partition.replicas.first().filter(|id| partition.isr.contains(id));
+        preferred.is_some_and(|id| self.cordoned_dir(partition, *id).is_some())
     }
 
     fn elect(
@@ -151,7 +189,7 @@ impl<'a> View<'a> {
             Election::Unclean => partition.has_leader(),
             // A repeated or late offer must not depose a leader that has made none.
             Election::Online => {
-                self.cordoned_dir_of_leader(partition).is_none() && !mutant::is("late-offer-deposes")
+                self.cordoned_dir(partition, partition.leader).is_none() && !mutant::is("late-offer-deposes")
             }
             _ => partition.has_preferred_leader(),
         };
@@ -171,6 +209,10 @@ impl<'a> View<'a> {
             None if election != Election::Preferred => Err(ApiError::new(
                 ErrorCode::EligibleLeadersNotAvailable,
                 "Eligible topic partition leaders are not available.",
+            )),
+            None if self.is_preferred_replica_cordoned(partition) => Err(ApiError::new(
+                ErrorCode::PreferredLeaderNotAvailable,
+                "The preferred leader's log directory is cordoned, full or stalled.",
             )),
             None => Err(ApiError::new(
                 ErrorCode::PreferredLeaderNotAvailable,

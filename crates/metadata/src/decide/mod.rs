@@ -333,6 +333,7 @@ impl View<'_> {
     fn unclean_election_enabled(&self, topic: &str) -> bool {
         let settings = self.settings;
         !mirrors::is_mirror(topic)
+            && self.unclean_election_remedy(topic).is_none()
             && self.image.unclean_election_enabled(
                 topic,
                 settings.node_id,

@@ -12,7 +12,7 @@ use crate::image::config::ConfigResource;
 pub(super) const CHECKPOINT_KEY: &str = "ottla.schema.registry.checkpoint";
 
 impl View<'_> {
-    fn has_schemas(&self, topic: &str) -> bool {
+    pub(super) fn has_schemas(&self, topic: &str) -> bool {
         let checkpoint = self.image.configs.get(&ConfigResource::cluster(), CHECKPOINT_KEY);
         checkpoint.is_some_and(|text| text.split('/').next() == Some(topic))
     }

@@ -62,6 +62,11 @@ impl ConfigResource {
 /// Keys and values of one resource.
 pub type ConfigMap = BTreeMap<String, String>;
 
+/// Returns whether a cluster-wide key holds state that the brokers write: the schema registry's checkpoint, or a recorded deletion.
+pub fn is_cluster_state(key: &str) -> bool {
+    key == "ottla.schema.registry.checkpoint" || key.starts_with("ottla.deleted.records.")
+}
+
 /// All dynamic configurations.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Configs {

@@ -7,6 +7,7 @@ use ottla_metadata::image::ConfigResource;
 use ottla_metadata::random::Seeded;
 use ottla_metadata::{Decision, Delta, features};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -422,6 +423,32 @@ fn a_default_does_not_enable_unclean_elections_for_a_mirror() {
     }
     cluster.expire_except(&[2]);
     assert_eq!((cluster.state("t").0, cluster.state(MIRROR).0), (Some(2), None));
+}
+
+#[test]
+fn only_an_operator_elects_uncleanly_for_schemas_and_copies_and_is_told_what_to_do() {
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
+    let unclean = ("unclean.leader.election.enable", "true");
+    let state = ("ottla.import", "copying/mirror.dr/q1Sh-9_ISia_zwGINzRvyQ");
+    for (name, configs) in [("_schemas", &[unclean][..]), ("copy", &[unclean, state]), ("plain", &[])] {
+        cluster.create_on(name, &[&[1, 2]], configs);
+        cluster.alter_isr(1, (name, 0), &[1], |_| ());
+    }
+    cluster.expire_except(&[2]);
+    assert_eq!(["_schemas", "copy"].map(|name| cluster.state(name).0), [None; 2]);
+    assert!(cluster.controller.view().elect_unclean_leaders().records.is_empty());
+    let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
+    let decision = cluster.controller.view().elect_leaders(&request);
+    let response = cluster.run(decision);
+    assert_eq!(["_schemas", "copy", "plain"].map(|name| cluster.state(name).0), [Some(2); 3]);
+    let remedy = |at: usize| {
+        response.replica_election_results[at].partition_result[0].error_message.clone().unwrap_or_default()
+    };
+    assert!(
+        remedy(0).contains("If schemas are lost") && remedy(1).contains("delete the topic"),
+        "{response:?}"
+    );
+    assert_eq!(remedy(2), "");
 }
 
 /// Checks that nothing can start, for a reason that contains `reason`.

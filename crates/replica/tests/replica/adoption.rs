@@ -93,3 +93,15 @@ fn a_follower_without_leader_epochs_or_local_records_starts_over_unless_it_is_el
         assert_eq!(one.end(), offset.unwrap_or(0));
     }
 }
+
+#[test]
+fn an_empty_leader_needs_the_store_only_if_its_log_may_replace_a_lost_one() {
+    for (first_epoch, hold) in [(0, TierHold::Writes), (1, TierHold::All)] {
+        let [mut one, ..] = three();
+        Arc::make_mut(&mut one.config).remote.enabled = true;
+        one.follow(2, first_epoch);
+        one.lead(2, &[1]);
+        one.replica.begin_tier_hold(Some(&RemoteLog::default()), &one.node);
+        assert_eq!(one.replica.tier_hold(), hold);
+    }
+}

@@ -345,3 +345,19 @@ fn a_restarted_log_reports_its_start_only_once_it_is_checkpointed() {
     two.catch_up(&mut one);
     assert!(one.effects().proposal.is_some());
 }
+
+#[test]
+fn a_leader_that_has_missed_its_successor_applies_the_recorded_deletion() {
+    let [mut one, mut two, _] = crate::support::led_by_one(&[1, 2]);
+    one.append(1, "deleted");
+    two.fetch(&mut one).unwrap();
+    two.lead(2, &[2]);
+    two.replica.delete_records(1, &two.node).unwrap();
+    one.node.recorded_deletion.set(two.replica.deletion_to_record(uuid::Uuid::from_u128(7), 0));
+    one.lead(3, &[1]);
+    let leader = one.replica.leader().unwrap();
+    assert_eq!(
+        (one.replica.log().unwrap().log_start(), leader.log_start(), leader.high_watermark()),
+        (1, 1, 1)
+    );
+}

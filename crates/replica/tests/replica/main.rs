@@ -7,5 +7,6 @@ mod end_gap;
 mod import;
 mod in_sync;
 mod log_start;
+mod partial_copy;
 mod replication;
 mod support;

@@ -9,7 +9,8 @@ use ottla_log::{DirOptions, Error, Log, LogDir, OpenOptions, PartitionDir};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord};
 use ottla_replica::{
-    CheckpointFiles, Effects, Fetched, FollowerRequest, Host, Reader, Replica, TransactionCheck, log_config,
+    CheckpointFiles, Effects, Fetched, FollowerRequest, Host, Reader, RecordedDeletion, Replica,
+    TransactionCheck, log_config,
 };
 use ottla_replication::leader::Assignment;
 use ottla_replication::{Broker, BrokerId, Brokers};
@@ -32,6 +33,7 @@ pub(crate) struct Node {
     pub(crate) has_current_metadata: Cell<bool>,
     pub(crate) is_electable: Cell<Option<bool>>,
     pub(crate) checkpoints: RefCell<CheckpointFiles>,
+    pub(crate) recorded_deletion: Cell<Option<RecordedDeletion>>,
 }
 
 impl Brokers for Node {
@@ -85,6 +87,10 @@ impl Host for Node {
         self.has_current_metadata.get()
     }
 
+    fn recorded_deletion(&self) -> Option<RecordedDeletion> {
+        self.recorded_deletion.get()
+    }
+
     fn is_electable(&self, _: i32) -> Option<bool> {
         self.is_electable.get()
     }
@@ -122,6 +128,7 @@ pub(crate) fn three() -> [Member; 3] {
             has_current_metadata: Cell::new(true),
             is_electable: Cell::new(Some(false)),
             checkpoints: RefCell::new(checkpoints),
+            recorded_deletion: Cell::new(None),
         };
         Member { node, replica, config: config.clone(), _path: path }
     })

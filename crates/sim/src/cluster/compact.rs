@@ -15,6 +15,7 @@ struct CompactedReplica<'a> {
     process: &'a mut Process,
     key: Key,
     wall_ms: i64,
+    has_lease: bool,
 }
 
 impl ReplicaOwner for CompactedReplica<'_> {
@@ -37,7 +38,9 @@ impl ReplicaOwner for CompactedReplica<'_> {
 
     fn is_fully_replicated(&self) -> bool {
         let partition = self.process.image.topics.by_id(self.key.0).and_then(|it| it.partition(self.key.1));
-        self.process.has_current_metadata && partition.is_some_and(|it| it.isr.len() == it.replicas.len())
+        self.process.has_current_metadata
+            && partition
+                .is_some_and(|it| it.isr.len() == it.replicas.len() && (self.has_lease || it.isr.len() == 1))
     }
 }
 
@@ -83,7 +86,8 @@ impl World {
         let deletions = deletions.unwrap_or_else(|| self.rules.compaction_begins(partition, under.since_ms));
         let before: Vec<(i64, u32)> = partition.log().segments().collect();
         let mut compactor = std::mem::replace(&mut process.compactor, ottla_log::Compactor::new(0, 0.9, 0));
-        let mut held = CompactedReplica { process, key, wall_ms: time.wall };
+        let has_lease = time.monotonic < process.lifecycle.shared.lease_until_ms.get();
+        let mut held = CompactedReplica { process, key, wall_ms: time.wall, has_lease };
         let turn = under.cleaning.step(&mut held, &mut compactor, &mut |_| !is_ended);
         process.compactor = compactor;
         let done = process.dir.check().and_then(|()| {

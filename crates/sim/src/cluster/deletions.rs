@@ -1,10 +1,18 @@
 //! Retention and DeleteRecords on a topic without tiered storage, and the checkpoints that DeleteRecords waits for.
 
 use ottla_log::CheckpointEntry;
+use ottla_metadata::image::config::BROKER;
+use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_replica::RecordedDeletion;
 
 use super::plan::FaultKind;
-use super::rpc::Key;
+use super::rpc::{Key, NodeRequest};
 use super::world::World;
+
+/// Operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
 
 /// The partitions whose log start offsets are collected, their entries, and the truncation count at that time.
 pub type PendingLogStarts = (Vec<Key>, Vec<CheckpointEntry>, u64);
@@ -13,6 +21,7 @@ impl World {
     /// Runs a broker's background work for deletions, and sometimes starts one.
     pub(super) fn tick_deletions(&mut self, node: usize) {
         self.checkpoint_log_starts(node);
+        self.update_recorded_deletions(node);
         if !self.injecting_faults || self.plan.tier.is_some() {
             return;
         }
@@ -63,6 +72,38 @@ impl World {
             self.rules.deletion_requested(leader, offset);
             self.note(format_args!("{} deletes the records of -{} before {offset}", node + 1, key.1));
             let _ = self.at_broker(node, key, |partition, host| partition.delete_records(offset, host));
+        }
+    }
+
+    /// Records the deletions that wait below the minimum ISR, and removes the records that are no longer needed.
+    fn update_recorded_deletions(&mut self, node: usize) {
+        let mut configs = Vec::new();
+        for key in self.keys_on(node) {
+            let Some(partition) = self.nodes[node].partition(key) else { continue };
+            let settings = partition.shared.settings.borrow().clone();
+            let own = RecordedDeletion::all(&settings).filter(|it| (it.topic_id, it.index) == key);
+            let outlived = own.filter(|it| partition.replica.has_outlived(it));
+            configs.extend(outlived.map(|it| AlterableConfig {
+                name: it.key(),
+                config_operation: DELETE,
+                value: None,
+            }));
+            if partition.is_deleting() {
+                let needed = self.with(node, key, |partition, host| partition.poll_deletion(host)).flatten();
+                configs.extend(needed.map(|it| AlterableConfig {
+                    name: it.key(),
+                    config_operation: SET,
+                    value: Some(it.leader_epoch.to_string()),
+                }));
+            }
+        }
+        if !configs.is_empty() && self.random.chance(300) {
+            let resources =
+                vec![AlterConfigsResource { resource_type: BROKER, resource_name: String::new(), configs }];
+            self.administer(NodeRequest::AlterConfigs(IncrementalAlterConfigsRequest {
+                resources,
+                validate_only: false,
+            }));
         }
     }
 

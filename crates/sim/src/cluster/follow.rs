@@ -182,8 +182,10 @@ impl World {
                 }
             }
             let config = process.config(&self.plan, &local.topic);
-            let Process { partitions, brokers, checkpoints, .. } = &mut *process;
+            let Process { partitions, brokers, checkpoints, image, has_current_metadata, .. } = &mut *process;
             let partition = partitions.get_mut(&key).expect("SIM: it is open");
+            let known = image.topics.by_id(key.0).and_then(|topic| topic.partition(key.1));
+            partition.note_registration(id, known, *has_current_metadata);
             let around = around(id, time, (brokers, checkpoints), partition, &self.plan);
             let is_coordinated = is_coordinated(&local.topic);
             let is_left = match role {
@@ -226,9 +228,7 @@ impl World {
             // A tiered topic gets its configuration first.
             partition.has_current_metadata |= process.has_current_metadata && self.plan.tier.is_none();
             let known = process.image.topics.by_id(key.0).and_then(|topic| topic.partition(key.1));
-            partition.electable_in = known
-                .filter(|_| process.has_current_metadata)
-                .map(|it| (it.leader_epoch, it.isr.contains(&id) || it.elr().contains(&id)));
+            partition.note_registration(id, known, process.has_current_metadata);
         }
         if let Some(why) = failed {
             return self.failed(node, &why);

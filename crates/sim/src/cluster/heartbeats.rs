@@ -3,11 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use ottla_controller::{
     BrokerLifecycle, BrokerWatch, DirState, LifecycleEnd, LifecycleHost, LifecycleRequest, LifecycleResponse,
     LifecycleSettings, LifecycleStep,
 };
+use ottla_metadata::image::config::ConfigMap;
 use ottla_metadata::{Decision, Image, features};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::Listener;
@@ -30,6 +32,9 @@ const REQUEST_TIMEOUT_MS: i64 = 1_500;
 #[derive(Debug, Default)]
 pub struct Shared {
     pub lease_until_ms: Cell<i64>,
+    pub is_lease_waived: Cell<bool>,
+    /// The cluster-wide settings.
+    pub settings: RefCell<Arc<ConfigMap>>,
     pub producer_order: RefCell<ProducerOrder>,
 }
 
@@ -150,6 +155,7 @@ impl Node {
         );
         (lifecycle.epoch, lifecycle.serving) = (lifecycle.machine.epoch(), lifecycle.machine.has_joined());
         lifecycle.shared.lease_until_ms.set(lifecycle.machine.lease_until_ms(dir.0));
+        lifecycle.shared.is_lease_waived.set(lifecycle.machine.is_lease_waived(dir.0));
         Some(result)
     }
 }

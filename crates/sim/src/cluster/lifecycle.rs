@@ -20,6 +20,9 @@ const REPORT_MS: i64 = 1_000;
 /// The checkpoint interval.
 const CHECKPOINT_MS: i64 = 3_000;
 
+/// The pause between two fetches of a throttled replica.
+const THROTTLE_MS: i64 = 1_000;
+
 impl World {
     /// Runs a process's periodic work.
     pub(super) fn tick(&mut self, node: usize) {
@@ -223,6 +226,7 @@ impl World {
         reached: bool,
         act: impl FnOnce(&mut Replica, &ReplicaHost<'_>),
     ) {
+        let injecting_faults = self.injecting_faults;
         let is_below_local = self.with(node, key, |partition, around| {
             let is_awaited = partition.in_flight.take_if(|(asked, _)| *asked == number).is_some();
             if is_awaited && !reached {
@@ -230,6 +234,15 @@ impl World {
             }
             let local_start = partition.log().local_log_start();
             act(&mut partition.replica, around);
+            // A new replica of a compacted topic is throttled, so that its leader often changes during the copy.
+            let is_behind = partition.replica.follower().and_then(|it| it.lag()).is_some_and(|lag| lag > 0);
+            if injecting_faults
+                && is_behind
+                && partition.replica.is_compacted()
+                && partition.log().is_partial_copy()
+            {
+                partition.rests_until = around.now_ms + THROTTLE_MS;
+            }
             partition.log().log_end() < local_start
         });
         if is_below_local == Some(true) {

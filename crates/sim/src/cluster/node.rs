@@ -11,6 +11,7 @@ use ottla_controller::{Backlog, MetadataLoader, QuorumController, QuorumListener
 use ottla_log::fs::{Disk, Fault, SimDisk};
 use ottla_log::{CheckpointEntry, CheckpointKind, Compactor, DirKind, DirOptions, LogDir};
 use ottla_metadata::Image;
+use ottla_metadata::image::ConfigResource;
 use ottla_quorum::{LogLimits, Replica, ReplicaConfig, Retention, Time};
 use ottla_raft::{Config, Endpoints, HostPort, VoterSet};
 use ottla_replica::{CheckpointFiles, Checkpoints, Cleaning, Unopened};
@@ -361,6 +362,8 @@ impl Process {
         }
         self.has_current_metadata |=
             image.brokers.values().any(|it| it.incarnation_id == self.lifecycle.incarnation_id);
+        let settings = image.configs.of(&ConfigResource::cluster());
+        self.lifecycle.shared.settings.replace(settings.cloned().unwrap_or_default());
         self.image = image;
     }
 
@@ -417,6 +420,7 @@ pub fn around<'a>(
         lag_ms: plan.lag_ms,
         has_current_metadata: partition.has_current_metadata,
         electable_in: partition.electable_in,
+        is_being_added: partition.is_being_added,
     }
 }
 

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use ottla_config::topic::Cleanup;
 use ottla_config::{TopicConfig, TopicRules};
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, VerificationGuard};
+use ottla_metadata::image::Partition as Registered;
 use ottla_protocol::ErrorCode;
 use ottla_replica::{
     AppendRejection, Change, CheckpointFiles, CompressionBuffers, Effects, Host, OffsetSpec, ProducerBatch,
-    Reader, Replica, Requester, TopicKey,
+    Reader, RecordedDeletion, Replica, Requester, TopicKey,
 };
 use ottla_replication::follower::{Failure, Fetch, LeaderOffset, OffsetQuery, State};
 use ottla_replication::{Broker, BrokerId, Brokers};
@@ -38,6 +39,7 @@ pub struct ReplicaHost<'a> {
     pub lag_ms: i64,
     pub has_current_metadata: bool,
     pub electable_in: Option<(i32, bool)>,
+    pub is_being_added: bool,
 }
 
 impl Brokers for ReplicaHost<'_> {
@@ -72,7 +74,15 @@ impl Host for ReplicaHost<'_> {
     }
 
     fn has_lease(&self) -> bool {
-        self.now_ms < self.shared.lease_until_ms.get()
+        self.now_ms < self.shared.lease_until_ms.get() || self.shared.is_lease_waived.get()
+    }
+
+    fn is_being_added(&self) -> bool {
+        self.is_being_added
+    }
+
+    fn recorded_deletion(&self) -> Option<RecordedDeletion> {
+        RecordedDeletion::latest(&self.shared.settings.borrow(), self.key.0, self.key.1)
     }
 
     fn admits_first_batch(&self, batch: ProducerBatch) -> bool {
@@ -161,6 +171,8 @@ pub struct Partition {
     pub compared_in: Option<i32>,
     /// The leader epoch in current metadata, and whether the replica is in its ISR or ELR.
     pub electable_in: Option<(i32, bool)>,
+    /// Whether a reassignment is adding it.
+    pub is_being_added: bool,
     /// Whether its configuration is from metadata that has reached the process's registration.
     pub has_current_metadata: bool,
 }
@@ -201,8 +213,16 @@ impl Partition {
             opened_end,
             compared_in: None,
             electable_in: None,
+            is_being_added: false,
             has_current_metadata: false,
         }
+    }
+
+    /// Takes the partition's registration in the metadata of broker `id`.
+    pub fn note_registration(&mut self, id: BrokerId, known: Option<&Registered>, is_current: bool) {
+        let is_electable = |it: &Registered| it.isr.contains(&id) || it.elr().contains(&id);
+        self.electable_in = known.filter(|_| is_current).map(|it| (it.leader_epoch, is_electable(it)));
+        self.is_being_added = known.is_some_and(|it| it.adding().contains(&id));
     }
 
     pub fn log(&self) -> &Log {
@@ -245,7 +265,9 @@ impl Partition {
         if is_leader || self.replica.follower().is_some_and(|it| it.lag().is_some()) {
             self.compared_in = Some(epoch);
         }
-        if self.complete_deletion() {
+        // A deletion below the minimum ISR polls.
+        let is_polled = self.replica.leader().is_some_and(|it| it.is_under_min_isr());
+        if !is_polled && self.complete_deletion(|replica, offset| replica.deletion_progress(offset)) {
             hold!(
                 45,
                 change.is_some_and(|it| it != Change::LogEnd),
@@ -270,8 +292,18 @@ impl Partition {
     pub fn delete_records(&mut self, offset: i64, around: &ReplicaHost<'_>) -> Result<i64, ErrorCode> {
         let start = self.replica.delete_records(offset, around)?;
         self.deleting = Some(start);
-        self.complete_deletion();
+        self.poll_deletion(around);
         Ok(start)
+    }
+
+    /// Completes the waiting DeleteRecords request if that is due. Returns the record that it still needs.
+    pub fn poll_deletion(&mut self, around: &ReplicaHost<'_>) -> Option<RecordedDeletion> {
+        let progress = self.replica.recorded_deletion_progress(self.deleting?, around);
+        if progress == Err(ErrorCode::NotEnoughReplicasAfterAppend) {
+            return self.replica.deletion_to_record(self.key.0, self.key.1);
+        }
+        self.complete_deletion(|_, _| progress);
+        None
     }
 
     /// Returns whether a DeleteRecords request waits.
@@ -280,13 +312,14 @@ impl Partition {
     }
 
     /// Responds to the waiting DeleteRecords request if that is due, and returns whether it was.
-    fn complete_deletion(&mut self) -> bool {
+    fn complete_deletion(&mut self, progress: impl Fn(&Replica, i64) -> Result<i64, ErrorCode>) -> bool {
         let Some(offset) = self.deleting else { return false };
-        match (self.replica.deletion_progress(offset), self.replica.leader()) {
+        match (progress(&self.replica, offset), self.replica.leader()) {
             (Ok(low_watermark), Some(leader)) if low_watermark < offset => {
                 let is_behind =
                     |id: &BrokerId| leader.remote(*id).is_some_and(|it| it.log_start() < Some(offset));
                 let has_reason = leader.electable_log_start() >= offset
+                    || leader.is_under_min_isr()
                     || leader.in_flight().is_some()
                     || leader.isr().iter().any(is_behind);
                 hold!(45, has_reason, "DeleteRecords waits for a replica of {:?} outside the ISR", self.key);
@@ -328,9 +361,6 @@ impl Partition {
         let (wall_ms, guard) = (around.wall_ms, guard.map(VerificationGuard::from_number));
         let rules = self.replica.admit(all)?;
         let appended = rules.accept(records, wall_ms, &mut CompressionBuffers::default(), |accepted| {
-            if !all {
-                self.replica.admit_unreplicated(around)?;
-            }
             self.replica.append(accepted, wall_ms, guard, around)
         });
         let appended = appended.map_err(|refusal| match refusal {

@@ -331,7 +331,7 @@ impl Plan {
         self.segment_bytes = [1_200, 2_500, 8_000][random.index(3)];
         self.dirty_ratio = [0.01, 0.3, 0.5][random.index(3)];
         self.most_lag_ms = [500, 3_000, i64::MAX][random.index(3)];
-        // Markers never expire here: see the exemption `ExpiredTombstone`.
+        // Markers never expire here, because the checks of transactions read them from the logs.
         self.tombstone_ms = [0, 300, 2_000, FOR_EVER_MS][random.index(4)];
         if self.has_transactions() {
             self.tombstone_ms = FOR_EVER_MS;

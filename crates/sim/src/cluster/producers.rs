@@ -25,6 +25,10 @@ pub struct Producer {
     in_flight: Option<(u64, i64)>,
     /// The highest leader epoch seen. Metadata with a lower epoch is ignored.
     known_epoch: i32,
+    /// The node that has acknowledged the last write, and the one that did before it.
+    acknowledged_by: [Option<usize>; 2],
+    /// The node of the request in flight.
+    sent_to: usize,
     /// The end of the pause after the last acknowledgement.
     paused_until: i64,
     /// The number of acknowledged writes.
@@ -52,6 +56,8 @@ impl World {
                 batch: None,
                 in_flight: None,
                 known_epoch: -1,
+                acknowledged_by: [None; 2],
+                sent_to: 0,
                 paused_until: 0,
                 acknowledged: 0,
             });
@@ -108,7 +114,11 @@ impl World {
             }
             producer.batch = Some((number, batch.build()));
         }
-        let producer = &self.producers[client];
+        let producer = &mut self.producers[client];
+        // A client that ignores leader epochs can get older metadata, and return to the former leader once. After an unclean
+        // election, that leader could still commit.
+        let leader = producer.acknowledged_by[1].take().filter(|_| !self.plan.unclean).unwrap_or(leader);
+        producer.sent_to = leader;
         let (number, records) = producer.batch.clone().expect("SIM: it was just made");
         let ask = NodeRequest::Produce { key, acks_all: producer.acks_all, number, records, producer: None };
         let asked = self.send(Party::Client(client), leader, ask, Purpose::Write);
@@ -145,6 +155,9 @@ impl World {
         let pause = self.random.between(0, self.plan.write_ms);
         match answer {
             NodeResponse::Produced(Ok(_)) => {
+                let producer = &mut self.producers[client];
+                let former = producer.acknowledged_by[0].filter(|node| *node != producer.sent_to);
+                producer.acknowledged_by = [Some(producer.sent_to), former];
                 self.producers[client].batch = None;
                 self.producers[client].acknowledged += 1;
                 self.producers[client].paused_until = self.now + pause;

@@ -10,7 +10,7 @@ use ottla_protocol::messages::{
     AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, ElectLeadersRequest,
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    IncrementalAlterConfigsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
 use ottla_replica::ProducerBatch;
 use ottla_replication::EpochEnd;
@@ -57,6 +57,7 @@ pub enum NodeRequest {
     AlterPartition(AlterPartitionRequest),
     CreateTopics(CreateTopicsRequest),
     Reassign(AlterPartitionReassignmentsRequest),
+    AlterConfigs(IncrementalAlterConfigsRequest),
     Elect(ElectLeadersRequest),
     AssignDirs(AssignReplicasToDirsRequest),
     CreateAcls(CreateAclsRequest),
@@ -290,6 +291,11 @@ impl fmt::Display for NodeRequest {
                 Ok(())
             }
             NodeRequest::CreateTopics(it) => write!(f, "CreateTopics {}", it.topics.len()),
+            NodeRequest::AlterConfigs(it) => {
+                let changes: Vec<_> =
+                    it.resources[0].configs.iter().map(|it| (&it.name, &it.value)).collect();
+                write!(f, "AlterConfigs {changes:?}")
+            }
             NodeRequest::Reassign(it) => {
                 let parts = it.topics.iter().flat_map(|topic| &topic.partitions);
                 let parts: Vec<_> = parts.map(|it| (it.partition_index, &it.replicas)).collect();

@@ -6,7 +6,7 @@ use ottla_metadata::Decision;
 use ottla_metadata::decide::{CreateContext, MOVE_LEADER_ELECTION, RegistrationContext};
 use ottla_protocol::ErrorCode;
 use ottla_records::control::end_transaction_batch;
-use ottla_replica::Change;
+use ottla_replica::{Change, OffsetSpec, Requester};
 
 use super::controller::PendingResponse;
 use super::coordinator::{CoordinatorRequest, append_own};
@@ -118,6 +118,12 @@ impl World {
         let starts_producer = self.starts_producer(node, &route);
         let written = self
             .at_broker(node, key, |partition, around| partition.produce(&records, acks_all, guard, around));
+        let written = written.map_err(|error| match error {
+            ErrorCode::OutOfOrderSequenceNumber if !self.confirms_leadership(node, key) => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            error => error,
+        });
         if let Ok(Written::Now { base } | Written::Waits { base, .. }) = &written {
             self.note(format_args!("{} has {number} at {base}", node + 1));
             if starts_producer {
@@ -128,6 +134,21 @@ impl World {
             self.acknowledged(node, key, *base, number);
         }
         self.written_here(node, route, key, (number, acks_all), written);
+    }
+
+    /// Returns whether a leader's followers confirm its epoch. Those that it can reach respond at once.
+    fn confirms_leadership(&mut self, node: usize, key: Key) -> bool {
+        let Some(replica) = self.nodes[node].partition(key).map(|it| &it.replica) else { return false };
+        let (epoch, Some(witnesses)) = (replica.leader_epoch(), replica.leadership_witnesses()) else {
+            return false;
+        };
+        witnesses.into_iter().map(|id| id as usize - 1).all(|follower| {
+            let query = |partition: &mut super::partition::Partition,
+                         _: &super::partition::ReplicaHost<'_>| {
+                partition.replica.offset_of(OffsetSpec::Latest, Requester::Debugger, epoch)
+            };
+            self.network.connects(node, follower) && self.at_broker(follower, key, query).is_ok()
+        })
     }
 
     /// Responds to a produce, immediately or once the ISR has the records.
@@ -325,6 +346,9 @@ fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: NodeRequest) -> Op
         }
         NodeRequest::Reassign(request) => {
             controller.view().alter_partition_reassignments(&request).map(|_| NodeResponse::Administered)
+        }
+        NodeRequest::AlterConfigs(request) => {
+            controller.view().incremental_alter_configs(&request, true).map(|_| NodeResponse::Administered)
         }
         NodeRequest::Elect(request) => controller.elect_leaders(&request).map(|_| NodeResponse::Administered),
         NodeRequest::AssignDirs(request) => {

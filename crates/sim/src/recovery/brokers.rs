@@ -450,6 +450,14 @@ impl World {
             }
             result => Some(result),
         });
+        // Only an append that waits was done.
+        if let (Some(None), Some(process)) = (&result, &self.nodes[node].process)
+            && let Some(log) = process.partitions.get(id).and_then(|it| it.replica.log())
+            && let source = &self.source.logs[self.source.position(id)]
+            && log.log_start() < source.start
+        {
+            super::released::check_decisions(log, source);
+        }
         if let Some(result) = result.unwrap_or(Some(Err(ErrorCode::NotLeaderOrFollower))) {
             self.respond(ticket, result);
         }

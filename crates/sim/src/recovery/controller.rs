@@ -42,6 +42,8 @@ impl Controller {
         // Sessions never keep a new process from registering. The world fences brokers itself.
         settings.session_timeout_ms = 0;
         settings.static_min_insync_replicas = MIN_INSYNC_REPLICAS;
+        // The topics of an import must ignore this.
+        settings.static_unclean_leader_election = true;
         let mut levels = features::defaults(MetadataVersion::LATEST);
         levels.insert(ELIGIBLE_LEADER_REPLICAS.to_owned(), 1);
         let inner = ottla_metadata::Controller::new(settings, Box::new(AnyConfig));
@@ -157,6 +159,8 @@ impl Controller {
     }
 
     pub fn change(&mut self, topic: &str, change: &TopicChange) -> Result<(), Failure> {
+        // A released topic is an ordinary one, for which an unclean election is outside the guarantee.
+        self.inner.settings_mut().static_unclean_leader_election &= change.to.is_some();
         let set = AlterableConfig {
             name: CHANGE_KEY.to_owned(),
             config_operation: 0,

@@ -7,7 +7,7 @@ use ottla_records::{Batch, BatchBuilder, BatchIter, NewRecord};
 use ottla_replica::{CompressionBuffers, Host};
 
 use super::points::table;
-use super::source::{Log as SourceLog, Pair, committed};
+use super::source::{Kind, Log as SourceLog, Pair, committed};
 use super::{RECOVERY_MS, WALL_MS, World};
 
 /// Returns all batches of a log from its start on.
@@ -22,9 +22,30 @@ fn read_all(log: &Log) -> Vec<u8> {
     }
 }
 
+/// Checks that a copy with a gap has decided each transaction as the source has (invariant 28).
+pub(super) fn check_decisions(log: &Log, source: &SourceLog) {
+    let bytes = read_all(log);
+    let batches: Vec<Batch<'_>> = BatchIter::new(&bytes).flatten().collect();
+    for (at, batch) in batches.iter().enumerate().filter(|(_, it)| it.is_transactional() && !it.is_control())
+    {
+        let marker = batches[at..].iter().find(|it| it.is_control() && it.producer_id == batch.producer_id);
+        let mut truth = source.truth_from(batch.base_offset).iter();
+        let own = truth.find(|it| matches!(it.kind, Kind::Marker(_)) && it.producer.0 == batch.producer_id);
+        let (found, own) = (marker.map(|it| it.base_offset), own.map(|it| it.base));
+        assert!(
+            found.is_none() || found == own,
+            "invariant 28 broken: the copy of {} ends the transaction of offset {} at {found:?}, and the source at {own:?}",
+            source.id,
+            batch.base_offset
+        );
+    }
+}
+
 /// Compares a replica's log with the source's at the point. Returns the first difference.
 fn compare(log: &Log, source: &SourceLog, cut: &PartitionPoint) -> Result<(), String> {
-    let range = cut.log_start..cut.end_offset;
+    // A gap after the point removes the point's records, which the source has deleted too, if a transaction was open.
+    let is_overtaken = source.start > cut.end_offset && log.log_start() == cut.end_offset;
+    let range = if is_overtaken { cut.end_offset } else { cut.log_start }..cut.end_offset;
     if log.log_start() != range.start || log.log_end() < range.end {
         return Err(format!("its log has the offsets {} to {}", log.log_start(), log.log_end()));
     } else if let Some(offset) = log.first_undecided_offset() {

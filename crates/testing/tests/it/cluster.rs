@@ -159,7 +159,7 @@ fn a_controlled_shutdown_without_a_quorum_still_waits_for_the_followers() -> Res
     cluster.kill(followers[1])?;
     let begun = Instant::now();
     cluster.stop(leader)?;
-    assert!(begun.elapsed() > Duration::from_secs(9), "it stopped after {:?}", begun.elapsed());
+    assert!(begun.elapsed() > Duration::from_millis(900), "it stopped after {:?}", begun.elapsed());
     Ok(())
 }
 

@@ -4,5 +4,6 @@ mod admin;
 mod capture;
 mod cluster;
 mod consumer_group;
+mod guarantee;
 #[cfg(feature = "schema-registry")]
 mod schema_registry;

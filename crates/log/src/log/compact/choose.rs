@@ -69,6 +69,17 @@ impl Log {
         self.unconfirmed == Offset::MAX
     }
 
+    /// Returns whether the log belongs to a follower that may have missed expired tombstones, because it has not been in sync since
+    /// it was created or lost records. The log only keeps this flag, in memory.
+    pub fn is_partial_copy(&self) -> bool {
+        self.is_partial_copy
+    }
+
+    /// Sets [`Log::is_partial_copy`].
+    pub fn set_partial_copy(&mut self, is_partial: bool) {
+        self.is_partial_copy = is_partial;
+    }
+
     /// Returns the clean and dirty sizes, for deciding whether to compact.
     pub fn dirtiness(&mut self, rules: &CompactionRules, now_ms: i64) -> Result<Dirtiness, Error> {
         let dirty = self.segment_at(self.first_dirty());
@@ -193,6 +204,7 @@ impl Log {
             now_ms,
             delete_retention_ms: rules.delete_retention_ms,
             keeps_expired: false,
+            has_kept_expired: false.into(),
             sources: sources.collect(),
             dirty,
             first_dirty,

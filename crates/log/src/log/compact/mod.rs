@@ -25,6 +25,7 @@ mod transactions;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -181,6 +182,7 @@ pub struct Compaction {
     now_ms: i64,
     delete_retention_ms: i64,
     keeps_expired: bool,
+    has_kept_expired: AtomicBool,
     /// The cleanable segments, starting with the log's first.
     sources: Vec<Source>,
     /// The index in `sources` of the segment with the first dirty offset.
@@ -241,6 +243,11 @@ impl Compaction {
     /// before the first step.
     pub fn keep_expired(&mut self) {
         self.keeps_expired = true;
+    }
+
+    /// Returns whether [`Compaction::keep_expired`] has made a difference so far.
+    pub fn has_kept_expired(&self) -> bool {
+        self.has_kept_expired.load(Ordering::Relaxed)
     }
 
     /// Runs the next step, blocking on disk I/O. The first call also builds the offset map.

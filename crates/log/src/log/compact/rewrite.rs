@@ -1,6 +1,7 @@
 //! The second pass: rewrites segments without their superseded records (Kafka: `Cleaner.cleanInto`).
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use ottla_records::builder::empty_batch;
 use ottla_records::compact::DeleteHorizon;
@@ -177,10 +178,11 @@ impl Compaction {
             // Whether to discard the whole batch, and whether to keep its tombstones.
             let (discard, tombstones) = match &entry {
                 Entry::Batch(batch) => {
-                    let passed = batch
-                        .delete_horizon()
-                        .is_some_and(|horizon| horizon <= now_ms && !self.keeps_expired)
-                        || mutant::is("tombstone-too-early");
+                    let is_expired = batch.delete_horizon().is_some_and(|horizon| horizon <= now_ms);
+                    if is_expired && self.keeps_expired {
+                        self.has_kept_expired.store(true, Ordering::Relaxed);
+                    }
+                    let passed = (is_expired && !self.keeps_expired) || mutant::is("tombstone-too-early");
                     if !batch.is_control() {
                         (transactions.data(batch), !passed)
                     } else {

@@ -20,7 +20,7 @@ pub struct Deletions {
     permitted: BTreeMap<(i64, i32), i64>,
     /// The highest offset of an acknowledged DeleteRecords.
     acknowledged: i64,
-    /// For each broker, the highest such offset that was acknowledged while it could be elected.
+    /// For each broker, the highest such offset that was acknowledged while it was in the ISR.
     promised: BTreeMap<i32, i64>,
 }
 
@@ -39,14 +39,14 @@ impl Deletions {
         }
     }
 
-    /// Checks the log of a leader, or of a replica that could be elected.
+    /// Checks the log of a leader, or of a member of the ISR.
     pub fn check_deleted(&self, log: &Log) {
         let (start, offset) = (log.log_start(), self.acknowledged);
         let name = log.path().display();
         hold!(71, start >= offset, "{name} starts at {start}, but the records before {offset} were deleted");
     }
 
-    /// Records a DeleteRecords response, and the brokers in the ISR and ELR.
+    /// Records a DeleteRecords response, and the brokers in the ISR.
     pub fn acknowledge(&mut self, offset: i64, electable: impl Iterator<Item = i32>) {
         self.acknowledged = self.acknowledged.max(offset);
         self.promised.extend(electable.map(|id| (id, self.acknowledged)));

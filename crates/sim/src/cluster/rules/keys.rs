@@ -79,11 +79,10 @@ impl Keys {
         self.open.values().flatten().min().copied().unwrap_or(i64::MAX)
     }
 
-    /// Checks that this log has, for every key, the last value committed below `to` or a newer one. With
-    /// `may_miss`, tombstones expire, and the exemption `ExpiredTombstone` applies.
+    /// Checks that this log has, for every key, the last value committed below `to` or a newer one.
     ///
     /// Returns the offsets of the visible tombstones.
-    pub fn are_in(&self, log: &Log, to: i64, may_miss: bool, whose: &str) -> BTreeSet<i64> {
+    pub fn are_in(&self, log: &Log, to: i64, whose: &str) -> BTreeSet<i64> {
         let mut deletions = BTreeSet::new();
         // A newly opened log may expose transactions before their end is known elsewhere.
         let to = to.min(log.last_stable_offset()).min(self.first_open());
@@ -120,11 +119,7 @@ impl Keys {
             // restart may have lowered its high watermark. Nodes may also have seen a transaction marker that
             // is not committed yet.
             let mut later = self.lines.range(log.last_stable_offset().max(to)..);
-            let is_missed =
-                Exemption::ExpiredTombstone.applies(may_miss && self.lines[&offset].value.is_none());
-            let fits = fits
-                || is_missed
-                || later.any(|(_, line)| line.status != TxnStatus::Aborted && line.key == *key);
+            let fits = fits || later.any(|(_, line)| line.status != TxnStatus::Aborted && line.key == *key);
             let key = String::from_utf8_lossy(key);
             hold!(
                 40,

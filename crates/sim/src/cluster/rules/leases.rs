@@ -1,4 +1,4 @@
-//! Invariant 57: a leader that was replaced through its own request or failure acknowledges no record that only it has.
+//! Invariant 57: a leader that was replaced through its own request acknowledges no record that only it has.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_metadata::Delta;
 use ottla_metadata::image::Broker;
 
-use super::exemptions::Exemption;
 use super::hold;
 use crate::cluster::rpc::Key;
 
@@ -14,16 +13,10 @@ use crate::cluster::rpc::Key;
 #[derive(Debug, Default)]
 pub struct Leases {
     lost: BTreeMap<(Key, i32), i32>,
-    /// With several controllers, the simulator's short sessions can expire while a deposed controller still renews leases.
-    has_one_controller: bool,
 }
 
 impl Leases {
-    pub fn new(has_one_controller: bool) -> Leases {
-        Leases { lost: BTreeMap::new(), has_one_controller }
-    }
-
-    /// Notes the leaderships that a committed change takes from a broker that offered them, shuts down or is fenced.
+    /// Notes the leaderships that a committed change takes from a broker that offered them or shuts down.
     /// `is_offer` is whether an offer caused it, whichever broker made that.
     pub fn changed(&mut self, delta: &Delta, is_offer: bool) {
         for change in delta.partition_changes() {
@@ -36,11 +29,7 @@ impl Leases {
                 "an offer deposes {}, which made none",
                 before.leader
             );
-            if leader.is_some_and(|it| {
-                is_offer
-                    || it.in_controlled_shutdown
-                    || (it.fenced && !Exemption::DeposedController.applies(!self.has_one_controller))
-            }) {
+            if leader.is_some_and(|it| is_offer || it.in_controlled_shutdown) {
                 self.lost.insert(((change.topic.id, change.index), before.leader), before.leader_epoch);
             }
         }

@@ -24,7 +24,11 @@ pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, h
         history.end()
     );
     history.check_start(partition.log());
-    history.deletions.check_deleted(partition.log());
+    // A member of the ELR applies a recorded deletion when it is elected, which puts it in the ISR first.
+    let is_elected = registered.leader == id && partition.replica.leader_epoch() < registered.leader_epoch;
+    if registered.isr.contains(&id) && !is_elected {
+        history.deletions.check_deleted(partition.log());
+    }
 }
 
 /// Checks that a replica's log below its high watermark equals the committed log.

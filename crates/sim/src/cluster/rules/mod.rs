@@ -35,7 +35,7 @@ use ottla_protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::partition::{Partition, PartitionEvent};
-use super::plan::{FOR_EVER_MS, Plan};
+use super::plan::Plan;
 use super::principals::Operation;
 use super::rpc::{Key, NodeResponse};
 use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
@@ -83,7 +83,7 @@ impl Rules {
             images: images::Images::default(),
             registrations: registrations::Registrations::new(plan.elr, plan.unclean),
             leaders: leaders::Leaders::default(),
-            leases: leases::Leases::new(plan.controllers == 1),
+            leases: leases::Leases::default(),
             offers: BTreeSet::new(),
             watermarks: watermarks::Watermarks::default(),
             histories: BTreeMap::new(),
@@ -171,7 +171,7 @@ impl Rules {
             PartitionEvent::Deleted { epoch, offset } => {
                 let registered = self.images.newest().topics.by_id(key.0).and_then(|it| it.partition(key.1));
                 if let Some(it) = registered.filter(|_| !history.is_replaced(epoch)) {
-                    history.deletions.acknowledge(offset, it.isr.iter().chain(it.elr()).copied());
+                    history.deletions.acknowledge(offset, it.isr.iter().copied());
                 }
             }
         }
@@ -329,8 +329,7 @@ impl Rules {
         // A replaced leader may have committed records that its successor has, but has not committed yet.
         let inherited = self.histories.get(&partition.key).filter(|it| it.highest_watermark() > it.end());
         let to = inherited.map_or(to, |history| to.min(history.end()));
-        let seen =
-            |keys: &keys::Keys| keys.are_in(partition.log(), to, self.tombstone_ms < FOR_EVER_MS, whose);
+        let seen = |keys: &keys::Keys| keys.are_in(partition.log(), to, whose);
         keys.map(seen).unwrap_or_default()
     }
 

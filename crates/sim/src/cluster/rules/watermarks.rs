@@ -43,7 +43,9 @@ impl Watermarks {
         };
         let is_exempt = Exemption::NotCompared
             .applies(before.compared_in.is_none_or(|it| history.is_replaced(it)))
-            || Exemption::EmptyLog.applies(before.is_empty);
+            || Exemption::EmptyLog.applies(before.is_empty)
+            || Exemption::RestartedCopy
+                .applies(seen.is_empty && log.is_partial_copy() && log.config().compact);
         let before = before.high_watermark;
         hold!(
             23,
