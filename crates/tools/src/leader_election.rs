@@ -188,11 +188,14 @@ async fn elect(
     partitions: Option<Vec<TopicPartition>>,
     out: &mut Out,
 ) -> Result<(), Stop> {
-    let results = Admin::new(cluster).elect_leaders(election, partitions.as_deref()).await;
-    let results = results.map_err(|error| request_failed(to_exception(error), out))?.into_iter();
-    let results = results.map(|(at, result)| (at, result.map_err(to_exception))).collect();
+    let results = Admin::new(cluster).elect_leaders_with_remedies(election, partitions.as_deref()).await;
+    let (results, remedies) = results.map_err(|error| request_failed(to_exception(error), out))?;
+    let results = results.into_iter().map(|(at, result)| (at, result.map_err(to_exception))).collect();
     let (text, failures) = report(election, results);
     write!(out, "{text}")?;
+    for (topic, remedy) in remedies {
+        writeln!(out, "Warning for topic {topic}: {remedy}")?;
+    }
     match failures {
         0 => Ok(()),
         count => Err(Stop::error(format!("{count} replica(s) could not be elected"))),

@@ -273,8 +273,10 @@ impl<'a> Cluster<'a> {
             let result = faults::run(self, index, step).with_context(|| format!("during {:?}", step.fault));
             self.note(&format!("end   {:?}", step.fault));
             let (until, mut timeline) = (self.now(), self.timeline());
-            let killed = step.fault.kills().into_iter();
-            timeline.incidents.outages.extend(killed.map(|node| Outage { node, from, until }));
+            // A stopping leader waits only briefly for a follower that another fault holds up.
+            let stopped = if episode.len() > 1 { step.fault.stops() } else { Vec::new() };
+            let ended = step.fault.kills().into_iter().chain(stopped);
+            timeline.incidents.outages.extend(ended.map(|node| Outage { node, from, until }));
             let cut_off = step.fault.cuts_off().filter(|_| until - from > SESSION_TIMEOUT);
             timeline.cut_off.extend(cut_off.map(|node| (node, from + SESSION_TIMEOUT)));
             if let Some((node, peers)) = step.fault.separates().filter(|_| until - from > SESSION_TIMEOUT) {

@@ -198,6 +198,15 @@ impl Fault {
         }
     }
 
+    /// The nodes that this fault ends with a controlled shutdown.
+    pub fn stops(&self) -> Vec<i32> {
+        match self {
+            Fault::Stop { node, .. } | Fault::LoseStateFile { node, kill: false, .. } => vec![*node],
+            Fault::RollingRestart(order) => order.to_vec(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The node that this fault keeps from reaching any controller.
     pub fn cuts_off(&self) -> Option<i32> {
         match *self {

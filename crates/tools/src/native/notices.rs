@@ -1,7 +1,7 @@
 //! Fetches node-local warnings, such as a log that cannot be compacted.
 //!
-//! Kafka's protocol cannot carry them, so they are read from the HTTP operations port that each broker
-//! reports.
+//! They are read from the HTTP operations port that each broker reports. If this machine cannot use that port, they come from the
+//! broker's status report, which has only the first ones.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use ottla_client::overview::Health;
 use ottla_client::{Cluster, TaskSet, fetch_http};
 use ottla_config::describe::OPS_LISTENER;
 use ottla_config::node::fault_tolerance;
+use ottla_status::report::{NodeReport, Report};
 use serde::Deserialize;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -20,6 +21,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size limit of a health response. It has one line per problem, so anything larger is not a health
 /// response.
 const MAX_HEALTH_BYTES: usize = 1 << 20;
+/// More voters than any quorum has.
+const MAX_VOTERS: usize = 16;
 /// The size limit of a metrics response.
 const MAX_METRICS_BYTES: usize = 64 << 20;
 
@@ -37,14 +40,15 @@ pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec
     results.into_iter().flat_map(of_one).collect()
 }
 
-/// Returns one broker's warnings. The list is empty if the broker has no operations port, or has it on an
-/// address other than the one that clients use.
+/// Returns one broker's warnings.
 ///
 /// # Errors
 /// Fails if the port should be reachable but does not return this broker's status.
 async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, String> {
-    let Some(reported) = reported_ops_address(cluster, id).await else { return Ok(Vec::new()) };
-    let Some(at) = reachable(reported, host).await else { return Ok(Vec::new()) };
+    let Some(reported) = reported_ops_address(cluster, id).await else {
+        return Ok(of_report(cluster, id).await);
+    };
+    let Some(at) = reachable(reported, host).await else { return Ok(of_report(cluster, id).await) };
     let failed =
         |why: String| format!("failed to get the health of broker {id} from its operations port {at}: {why}");
     let (status, body) = fetch_http(at, "/healthz?verbose", MAX_HEALTH_BYTES, REQUEST_TIMEOUT)
@@ -52,10 +56,32 @@ async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, Strin
         .map_err(|error| failed(error.to_string()))?;
     // The health endpoint requires authentication. That is not a problem of the node.
     if status == 401 {
-        return Ok(Vec::new());
+        return Ok(of_report(cluster, id).await);
     }
     notices(&body, id, &cluster_id(cluster).await)
         .ok_or_else(|| failed("the response is not from this broker".to_owned()))
+}
+
+/// Returns the warnings in a broker's status report. There are none if it is not available.
+async fn of_report(cluster: &Cluster, id: i32) -> Vec<String> {
+    let mut notices =
+        report(cluster, id).await.ok().flatten().map(|report| report.notices).unwrap_or_default();
+    // The fault tolerance warning concerns the whole cluster, so it is not repeated for each broker.
+    notices.retain(|notice| !(1..=MAX_VOTERS).any(|voters| fault_tolerance(voters).as_ref() == Some(notice)));
+    notices
+}
+
+/// Reads a broker's status report with DescribeConfigs. Apache Kafka and the first releases of Ottla have none.
+pub(super) async fn report(cluster: &Cluster, id: i32) -> Result<Option<NodeReport>, String> {
+    let (admin, name) = (Admin::new(cluster), id.to_string());
+    let entries = admin.describe_configs(ConfigResourceType::Broker, &name, Some(&[NodeReport::KEY]));
+    let entries = timeout(REQUEST_TIMEOUT, entries)
+        .await
+        .map_err(|why| why.to_string())?
+        .map_err(|why| why.to_string())?;
+    let text: String =
+        entries.into_iter().filter(|it| it.name == NodeReport::KEY).filter_map(|it| it.value).collect();
+    if text.is_empty() { Ok(None) } else { serde_json::from_str(&text).map_err(|why| why.to_string()) }
 }
 
 /// Fetches `/metrics` from each live broker.

@@ -1,4 +1,5 @@
-//! The only two excuses for a lost write. Each needs evidence of its cause, in that partition and at that time.
+//! The only two excuses for a lost write. Each is a limit of `docs/GUARANTEES.md`, and needs evidence of its cause, in that partition and
+//! at that time.
 //!
 //! * A record written with acks=1 that no consumer has read, if the broker that acknowledged it had an [`Outage`] before
 //!   another record took its place.
@@ -15,8 +16,11 @@ use super::{Event, Findings, History, Record, utc};
 pub const ACKS_1: &str = "acks1";
 /// `offsets.topic.num.partitions`.
 const OFFSETS_PARTITIONS: i32 = 3;
+/// The limits of `docs/GUARANTEES.md` that excuse an [`Outage`] and an [`Exposure`].
+const OUTAGE_LIMIT: &str = "Weaker acknowledgements";
+const EXPOSURE_LIMIT: &str = "Too many storage faults";
 
-/// A broker was killed, or its session expired. All times count from 1970.
+/// A broker was killed, was stopped during another fault, or its session expired. All times count from 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outage {
     pub node: i32,
@@ -103,9 +107,15 @@ impl History {
             };
             let exposures = incidents.exposed(&record.topic, record.partition);
             let (list, reason) = if let Some(outage) = incidents.outages.iter().find(explains) {
-                (&mut found.unreplicated, format!("the outage of its leader from {}", utc(outage.from)))
+                (
+                    &mut found.unreplicated,
+                    format!("the outage of its leader from {} (limit: {OUTAGE_LIMIT})", utc(outage.from)),
+                )
             } else if let Some(time) = exposures.iter().find(|time| (sent..=replaced).contains(*time)) {
-                (&mut found.inconclusive, format!("the double power loss at {}", utc(*time)))
+                (
+                    &mut found.inconclusive,
+                    format!("the double power loss at {} (limit: {EXPOSURE_LIMIT})", utc(*time)),
+                )
             } else {
                 continue;
             };
@@ -129,6 +139,14 @@ mod tests {
         let exposures = vec![Exposure { topic: topic.into(), partition, time }];
         let found = checked(events, &Incidents { exposures, ..Incidents::default() });
         [kinds(&found.failures), kinds(&found.inconclusive)]
+    }
+
+    #[test]
+    fn each_excuse_is_a_limit_of_the_guarantee() {
+        let page = std::fs::read_to_string(crate::process::root().join("docs/GUARANTEES.md")).unwrap();
+        for limit in [OUTAGE_LIMIT, EXPOSURE_LIMIT] {
+            assert!(page.contains(&format!("| **{limit}**")), "docs/GUARANTEES.md has no limit \"{limit}\"");
+        }
     }
 
     const LOST_END: &str = "acked sink 0 0 a 1 1; read sink 0 0 a 1 2; symptom truncated sink 0";

@@ -46,6 +46,7 @@ pub(super) async fn check(bootstrap: &str) -> (Findings, Health) {
             }
             notices::of_all(&cluster, &complaints).await.iter().for_each(|notice| findings.warn(notice));
             voters(&mut findings, &view);
+            super::guarantee::check(&mut findings, &cluster, &view).await;
             super::tier::check(&mut findings, &cluster).await;
             findings.good(format_args!(
                 "cluster {}: {} brokers, {} partitions",

@@ -5,6 +5,7 @@
 //! * `--before-move` checks whether an Apache Kafka node, or a whole cluster, can be migrated to Ottla.
 
 mod cluster;
+mod guarantee;
 mod migration;
 mod security;
 mod tier;
