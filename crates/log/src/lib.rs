@@ -22,6 +22,7 @@ mod error;
 mod flush;
 pub mod fs;
 mod handles;
+mod holes;
 mod index;
 mod location;
 mod log;
@@ -41,16 +42,19 @@ pub use deprecated::{Pace, room};
 pub use dir::{
     CheckpointEntry, CheckpointKind, CleanShutdown, ClosedLog, ClosedLogs, DirError, DirKind, DirOptions,
     LOCK_FILE, LogDir, MetaProperties, MetaPropertiesError, NameError, PartitionDir, Removal, RemovalReason,
+    Suspect,
 };
 pub use epochs::EpochEntry;
 pub use error::{AppendError, Error};
 pub use flush::{FlushDone, FlushWork, Flushed, Flusher};
 pub use handles::Handles;
+pub use holes::Hole;
 pub use index::AbortedTxn;
 pub use log::{
-    Appended, Compaction, CompactionCounts, CompactionRules, CompactionStep, CompactionThrottle, Compactor,
-    Deleted, Dirtiness, ExportedSegment, Fetched, LeaderAppend, LoadReport, Log, LogIdentity, LogPrefix,
-    OpenOptions, ReadUpTo, Repair, Replaced, Replicated, Rewritten, TimestampOffset,
+    Appended, CheckedSegment, Compaction, CompactionCounts, CompactionRules, CompactionStep,
+    CompactionThrottle, Compactor, Deleted, Dirtiness, ExportedSegment, Fetched, LeaderAppend, LoadReport,
+    Log, LogIdentity, LogPrefix, Offered, OpenOptions, ReadUpTo, Repair, Replaced, Replicated, Rewrite,
+    RewriteStep, Rewritten, SegmentCheck, TimestampOffset,
 };
 /// Re-exported so that users of [`CommitLog`] need no direct dependency on `ottla-records`.
 pub use ottla_records::{Compression, Header, NewRecord, Record};

@@ -6,6 +6,7 @@ use ottla_records::ids::{NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 use crate::config::LogConfig;
 use crate::dir::{LogDir, RemovalReason};
 use crate::error::Error;
+use crate::holes::{Hole, SegmentDamage};
 use crate::index::{AbortedIndex, Entry, FileKind, Index, OffsetEntry, SegmentFiles, TimeEntry};
 use crate::walk::{Head, Heads};
 
@@ -34,6 +35,10 @@ pub(crate) struct Segment {
     pub(crate) synced: bool,
     /// The files that are still named `.swap` because the disk was full; see [`SegmentFiles::swapped`].
     pub(crate) swapped: u8,
+    /// Whether [`Segment::check_time_index`] has passed.
+    is_time_index_checked: bool,
+    /// Its holes, if it is damaged. The indexes cover the valid batches.
+    pub(crate) damage: Option<Box<SegmentDamage>>,
 }
 
 /// The largest timestamp of a segment.
@@ -95,8 +100,14 @@ impl Segment {
             first_timestamp: None,
             created_ms: now_ms,
             synced: false,
-            swapped: 0,
+            swapped: files.swapped,
+            is_time_index_checked: false,
+            damage: None,
         }
+    }
+
+    pub(crate) fn holes(&self) -> &[Hole] {
+        self.damage.as_ref().map_or(&[], |damage| &damage.holes)
     }
 
     /// Loads the indexes, including the transaction index if `transactions` is set. Returns the reason if
@@ -345,6 +356,22 @@ impl Segment {
         Ok(largest)
     }
 
+    /// Fails if the time index does not end with the largest timestamp of some batches. Reads them only the first time.
+    pub(crate) fn check_time_index(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        if !self.is_time_index_checked && self.size > 0 && self.damage.is_none() {
+            let indexed = Some(self.max_timestamp(files)?.0).filter(|timestamp| *timestamp != NO_TIMESTAMP);
+            if self.sampled_timestamp(files)? != indexed {
+                return Err(files.corrupt(
+                    FileKind::TimeIndex,
+                    0,
+                    "its last entry is not the largest timestamp",
+                ));
+            }
+            self.is_time_index_checked = true;
+        }
+        Ok(())
+    }
+
     /// Returns the indexed position from which to scan for `offset`.
     pub(crate) fn floor(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<u32, Error> {
         let Some(target) = offset.checked_sub(self.base).filter(|target| *target > 0) else { return Ok(0) };
@@ -352,20 +379,48 @@ impl Segment {
         Ok(entry.map_or(0, |entry| entry.position))
     }
 
-    /// The first batch whose last offset is `offset` or larger.
+    /// The first batch whose last offset is `offset` or larger. Fails if that one may be in a hole.
     pub(crate) fn locate(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<Option<Located>, Error> {
-        let position = self.floor(files, offset)?;
-        if position >= self.size {
-            return Ok(None);
+        let indexed = self.floor(files, offset)?;
+        if indexed >= self.size.max(1) {
+            return Err(files.corrupt(FileKind::OffsetIndex, 0, "an entry leads beyond the log file"));
         }
-        let file = files.file(FileKind::Log)?;
-        let mut heads = Heads::new(files, &*file, position, self.size);
-        while let Some(head) = heads.next()? {
-            if head.last_offset >= offset {
-                return Ok(Some(Located { position: head.position, size: head.size }));
+        let walk = |bytes: std::ops::Range<u32>| {
+            if bytes.is_empty() {
+                return Ok(None);
             }
+            let file = files.file(FileKind::Log)?;
+            let mut heads = Heads::new(files, &*file, bytes.start, bytes.end);
+            while let Some(head) = heads.next()? {
+                // A compressed message of the old formats does not state its first offset.
+                let is_indexed =
+                    head.position == indexed && indexed > 0 && head.leader_epoch != NO_LEADER_EPOCH;
+                if is_indexed && head.base_offset > offset {
+                    return Err(files.corrupt(FileKind::OffsetIndex, 0, "an entry leads to a later batch"));
+                }
+                if head.last_offset >= offset {
+                    return Ok(Some(Located { position: head.position, size: head.size }));
+                }
+            }
+            Ok(None)
+        };
+        let mut position = indexed;
+        for hole in self.holes() {
+            if hole.offsets.end > offset {
+                if let Some(located) = walk(position..hole.bytes.start)? {
+                    return Ok(Some(located));
+                }
+                if !hole.offsets.is_empty() {
+                    return Err(Error::corrupt(
+                        &files.path_of(FileKind::Log),
+                        hole.bytes.start.into(),
+                        hole.to_string(),
+                    ));
+                }
+            }
+            position = position.max(hole.bytes.end);
         }
-        Ok(None)
+        walk(position..self.size)
     }
 
     /// Returns the segment's end offset, or its base offset if it is empty. Fails with [`Error::Corrupt`] if
@@ -374,6 +429,9 @@ impl Segment {
     /// Apache Kafka 3 writes one entry for all batches of a follower's or the cleaner's append: the last one's offset with the
     /// first one's position. Kafka 1 and earlier wrote the first offset.
     pub(crate) fn next_offset(&self, files: SegmentFiles<'_>) -> Result<Offset, Error> {
+        if let Some(damage) = &self.damage {
+            return Ok(damage.end);
+        }
         if self.size == 0 {
             return Ok(self.base);
         }
@@ -407,6 +465,9 @@ impl Segment {
     ) -> Result<u32, Error> {
         let entry = self.times.last_before(files, |entry| entry.timestamp <= timestamp)?;
         let offset = entry.map_or(self.base, |entry| self.base + i64::from(entry.offset));
+        if self.is_time_index_checked && entry.is_some() && self.locate(files, offset)?.is_none() {
+            return Err(files.corrupt(FileKind::TimeIndex, 0, "an entry leads beyond the log file"));
+        }
         self.floor(files, offset.max(from))
     }
 

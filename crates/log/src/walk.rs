@@ -68,8 +68,7 @@ impl<'a> Heads<'a> {
         if at + wanted > self.filled {
             let chunk = left.min(HEAD_CHUNK);
             let read = self.file.read_at(&mut self.buffer[..chunk], u64::from(self.position));
-            let path = || self.files.path_of(FileKind::Log);
-            self.filled = read.map_err(|source| Error::io("read", &path(), source))?;
+            self.filled = read.map_err(|source| self.files.read_error(FileKind::Log, source))?;
             self.start = self.position;
             at = 0;
         }
@@ -207,8 +206,7 @@ impl<'a> Batches<'a> {
             self.buffer.resize(chunk, 0);
         }
         let read = self.file.read_at(&mut self.buffer[kept..chunk], self.position + kept as u64);
-        let path = || self.files.path_of(FileKind::Log);
-        self.filled += read.map_err(|source| Error::io("read", &path(), source))?;
+        self.filled += read.map_err(|source| self.files.read_error(FileKind::Log, source))?;
         Ok(())
     }
 }

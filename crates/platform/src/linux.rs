@@ -22,7 +22,10 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_de
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Memory, PortOwner, PortUsage, ProcessInfo, ReservedPorts};
-pub use data::{limit_unsent_bytes, load_sequentially, read_cached, send, send_file, start_writeback};
+pub use data::{
+    limit_unsent_bytes, load_sequentially, read_cached, read_without_caching, send, send_file,
+    start_writeback,
+};
 pub use sync::{sync_file_system, sync_tree};
 
 /// Allocates disk blocks for bytes that will be written soon, without changing the file's length.

@@ -21,7 +21,10 @@ use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process,
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Memory, PortOwner, PortUsage, ProcessInfo, ReservedPorts};
-pub use data::{limit_unsent_bytes, load_sequentially, read_cached, send, send_file, start_writeback};
+pub use data::{
+    limit_unsent_bytes, load_sequentially, read_cached, read_without_caching, send, send_file,
+    start_writeback,
+};
 
 /// `OPEN_MAX` of macOS: the highest soft limit of open files that all its versions accept.
 const OPEN_MAX: u64 = 10_240;

@@ -6,15 +6,22 @@
 //! orders 0 1532         topic partition offset, or in leader-epoch-checkpoint: epoch offset
 //! orders 1 17
 //! ```
+//!
+//! One changed digit in the log start offsets would delete records on every replica. So that file ends with a checksum, in the
+//! form of an entry whose name no topic can have. Apache Kafka and earlier releases ignore it.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_records::crc::crc32c;
 use ottla_records::ids::Offset;
 
 use crate::error::Error;
 use crate::fs::{Disk, read_file, replace_file};
+
+/// The topic of the entry whose offset is the checksum of the others.
+const CHECKSUM: &str = "#checksum";
 
 /// The checkpoint files of a log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -55,7 +62,7 @@ pub struct CheckpointEntry {
 pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<CheckpointEntry>, Error> {
     let bytes = read_file(disk, path).map_err(|source| Error::io("read", path, source))?;
     let mut last: Option<Arc<str>> = None;
-    decode(&bytes.unwrap_or_default(), |line| {
+    let mut entries = decode(&bytes.unwrap_or_default(), |line| {
         let mut words = line.split_whitespace();
         let (topic, partition, offset) = (words.next()?, words.next()?, words.next()?);
         let topic = last.take().filter(|last| **last == *topic).unwrap_or_else(|| topic.into());
@@ -64,7 +71,30 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<CheckpointEntry>,
             CheckpointEntry { topic, partition: partition.parse().ok()?, offset: offset.parse().ok()? };
         words.next().is_none().then_some(entry)
     })
-    .map_err(|(position, reason)| Error::corrupt(path, position, reason))
+    .map_err(|(position, reason)| Error::corrupt(path, position, reason))?;
+    let stored = entries.pop_if(|entry| &*entry.topic == CHECKSUM);
+    // An earlier release may keep the entry while it changes the others. It then sorts it first.
+    entries.retain(|entry| &*entry.topic != CHECKSUM);
+    match stored {
+        Some(stored) if stored.offset != checksum(&entries) => {
+            Err(Error::corrupt(path, 0, "the checksum does not match"))
+        }
+        _ => Ok(entries),
+    }
+}
+
+/// Appends the checksum, if there are entries.
+pub(super) fn add_checksum(entries: &mut Vec<CheckpointEntry>) {
+    if !entries.is_empty() {
+        entries.push(CheckpointEntry { topic: CHECKSUM.into(), partition: 0, offset: checksum(entries) });
+    }
+}
+
+/// Returns the sum of the entries' CRCs, which does not depend on their order.
+fn checksum(entries: &[CheckpointEntry]) -> Offset {
+    let crc =
+        |it: &CheckpointEntry| crc32c(format!("{} {} {}", it.topic, it.partition, it.offset).as_bytes());
+    entries.iter().map(crc).fold(0, u32::wrapping_add).into()
 }
 
 pub(super) fn write(disk: &dyn Disk, path: &Path, entries: &[CheckpointEntry]) -> io::Result<()> {

@@ -7,7 +7,7 @@
 //! All integers are big-endian:
 //!
 //! ```text
-//! "OTTLACL1"  marker inode u64  marker change time i64 (ns)  count u32
+//! "OTTLACL2"  marker inode u64  marker change time i64 (ns)  count u32
 //! count x  { position u32 }                                    ascending by name
 //! count x  { name length u16, name, inode u64, change time i64, topic id 16 bytes (zeros: none), end offset i64,
 //!            segments u16 x { base i64, size u32, offset index entries u32, time index entries u32 },
@@ -28,7 +28,8 @@ use crate::fs::{Disk, OpenMode, Stamp, read_file};
 
 /// The file, in the log directory.
 pub(super) const FILE: &str = ".ottla-closed-logs";
-const MAGIC: &[u8; 8] = b"OTTLACL1";
+/// Releases that write version 1 keep no inventory. They must list each directory, so that they remove its files.
+const MAGIC: &[u8; 8] = b"OTTLACL2";
 /// Magic, marker, count.
 const HEAD: usize = 8 + 16 + 4;
 

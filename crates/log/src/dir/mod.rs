@@ -9,6 +9,7 @@ mod names;
 mod offline;
 mod removal;
 mod shutdown;
+mod suspects;
 
 use std::collections::HashSet;
 use std::io;
@@ -35,6 +36,7 @@ pub use names::{DirKind, NameError, PartitionDir};
 use offline::OfflineState;
 pub use removal::{Removal, RemovalReason};
 pub use shutdown::CleanShutdown;
+pub use suspects::Suspect;
 
 /// The lock file of a log directory.
 pub const LOCK_FILE: &str = ".lock";
@@ -151,6 +153,7 @@ struct Shared {
     pending_renames: Mutex<Vec<PathBuf>>,
     lock: Mutex<Option<LockGuard>>,
     observer: OnceLock<removal::Observer>,
+    suspect_observer: OnceLock<suspects::Observer>,
 }
 
 /// A `.deleted` file that is scheduled for removal.
@@ -203,6 +206,7 @@ impl LogDir {
                 flusher: Flusher::default(),
                 lock: Mutex::new(lock),
                 observer: OnceLock::new(),
+                suspect_observer: OnceLock::new(),
             }),
         })
     }
@@ -328,7 +332,10 @@ impl LogDir {
     ) -> Result<(), Error> {
         self.check()?;
         let path = self.path().join(kind.file_name());
-        let entries: Vec<_> = entries.into_iter().collect();
+        let mut entries: Vec<_> = entries.into_iter().collect();
+        if kind == CheckpointKind::LogStart {
+            checkpoint::add_checksum(&mut entries);
+        }
         let written = checkpoint::write(&**self.disk(), &path, &entries);
         self.changed("write", &path, written)
     }

@@ -114,7 +114,7 @@ impl AbortedIndex {
         self.pending.push(*txn);
         match self.write(files) {
             // The marker is already in the log, so keep the entry in memory, as the other indexes do.
-            Err(error) if error.is_transient() => Ok(()),
+            Err(error) if error.is_transient() || error.is_not_found() => Ok(()),
             result => result,
         }
     }

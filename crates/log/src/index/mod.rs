@@ -86,7 +86,12 @@ impl SegmentFiles<'_> {
             .dir
             .handles()
             .get(self.key + kind as u64, || self.dir.disk().open(&self.path_of(kind), OpenMode::Write));
-        opened.map_err(|source| Error::io("open", &self.path_of(kind), source))
+        opened.map_err(|source| {
+            if source.kind() == std::io::ErrorKind::NotFound {
+                self.dir.report_suspect(self.path, self.base, None);
+            }
+            Error::io("open", &self.path_of(kind), source)
+        })
     }
 
     /// Returns a reference to the file if it is open. It does not keep the file open.
@@ -120,7 +125,16 @@ impl SegmentFiles<'_> {
 
     pub(crate) fn read(&self, kind: FileKind, buf: &mut [u8], position: u64) -> Result<usize, Error> {
         let read = self.file(kind)?.read_at(buf, position);
-        read.map_err(|source| Error::io("read", &self.path_of(kind), source))
+        read.map_err(|source| self.read_error(kind, source))
+    }
+
+    /// Converts the failure of a read, which may be a bad sector.
+    #[cold]
+    pub(crate) fn read_error(&self, kind: FileKind, source: std::io::Error) -> Error {
+        if source.kind() != std::io::ErrorKind::WouldBlock {
+            self.dir.report_suspect(self.path, self.base, None);
+        }
+        Error::io("read", &self.path_of(kind), source)
     }
 
     pub(crate) fn write(&self, kind: FileKind, bytes: &[u8], position: u64) -> Result<(), Error> {
@@ -165,7 +179,9 @@ impl SegmentFiles<'_> {
         self.dir.remove_file(&marker).or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })
     }
 
+    /// Reports the segment as a suspect, and returns the error.
     pub(crate) fn corrupt(&self, kind: FileKind, position: u64, reason: impl Into<String>) -> Error {
+        self.dir.report_suspect(self.path, self.base, None);
         Error::corrupt(&self.path_of(kind), position, reason)
     }
 }
@@ -214,6 +230,11 @@ impl<E: Entry> Index<E> {
         self.written + self.pending.len() as u32
     }
 
+    /// Returns the number of entries in the file.
+    pub(crate) fn written(&self) -> u32 {
+        self.written
+    }
+
     pub(crate) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
@@ -224,9 +245,9 @@ impl<E: Entry> Index<E> {
             return Ok(());
         }
         match self.write(files) {
-            // Keep the entries for the next attempt, so that a full disk never leaves the index inconsistent
-            // with the log.
-            Err(error) if error.is_transient() => Ok(()),
+            // Keep the entries for the next attempt, so that a full disk or a lost file never leaves the index
+            // inconsistent with the log.
+            Err(error) if error.is_transient() || error.is_not_found() => Ok(()),
             result => result,
         }
     }

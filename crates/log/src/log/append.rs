@@ -335,6 +335,12 @@ impl Log {
         let files = active.files(dir, path);
         let file = files.file(FileKind::Log)?;
         if let Err(error) = file.append_at(bytes, active.size.into()) {
+            // Nothing was written to a file that another program has truncated, and other replicas have its batches.
+            if let Some(len) =
+                file.len().ok().filter(|len| *len < active.size.into() && self.inventory.is_kept)
+            {
+                return Err(files.corrupt(FileKind::Log, len, error.to_string()));
+            }
             let failed = dir.changed("write", &files.path_of(FileKind::Log), Err::<(), _>(error));
             return failed.map_err(|error| files.undo_write(FileKind::Log, active.size.into(), error));
         }

@@ -169,6 +169,10 @@ impl Log {
         self.dir_changes_synced = flushed.names;
         self.topic_id_unsynced = false;
         self.new_dir = false;
+        if !flushed.segments.is_empty() {
+            // A failure takes the directory offline, which the next call reports.
+            let _ = self.update_inventory();
+        }
         self.recovery_point
     }
 
@@ -222,7 +226,10 @@ impl Log {
         let name = self.path.file_name().and_then(|name| name.to_str());
         let is_plain = |segment: &Segment| segment.aborted.is_empty() && segment.swapped == 0;
         let name = name.filter(|_| !self.lacks_remote_epochs());
-        let has_markers = !self.boundaries.is_empty() || !self.seals.is_empty();
+        let is_listed =
+            !self.inventory.is_kept || self.full_inventory().eq(self.inventory.listings.iter().copied());
+        let has_markers =
+            !self.boundaries.is_empty() || !self.seals.is_empty() || !is_listed || self.is_damaged();
         let Some(name) = name
             .filter(|_| self.segments.iter().all(is_plain) && !has_markers && self.stored_end() == self.end)
         else {
@@ -256,6 +263,11 @@ impl Log {
             active.finish(active.files(dir, path))?;
         }
         self.update_seals()?;
+        // The inventory lists only durable segments. The flush after a roll has usually made them so.
+        if self.inventory.is_kept && self.recovery_point < self.active().base {
+            self.flush(self.unflushed_since_ms)?;
+        }
+        self.update_inventory()?;
         self.write_snapshot()
     }
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use ottla_records::ids::Offset;
 
 use super::boundaries::Boundary;
+use super::inventory::Listing;
 use super::open::{LoadReport, Repair};
 use super::seals::Seal;
 use crate::dir::{LogDir, RemovalReason};
@@ -31,12 +32,14 @@ pub(super) struct Names {
     pub(super) boundaries: Vec<Boundary>,
     /// Seals, in no order.
     pub(super) seals: Vec<Seal>,
+    /// The entries of the inventory, in no order.
+    pub(super) listings: Vec<Listing>,
     /// Indexes without a log file, with their base offsets.
     pub(super) orphans: Vec<(Offset, PathBuf)>,
 }
 
 /// Splits a file name into its 20-digit offset and the text after the first dot.
-fn offset_of(name: &str) -> Option<(Offset, &str)> {
+pub(super) fn offset_of(name: &str) -> Option<(Offset, &str)> {
     let (digits, rest) = name.split_once('.')?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -95,7 +98,7 @@ fn classify(dir: &LogDir, path: &Path, files: &[String]) -> Names {
                 names.boundaries.extend(Boundary::parse(offset, rest));
                 names.seals.extend(Seal::parse(offset, rest));
             }
-            None => {}
+            None => names.listings.extend(Listing::parse(name)),
         }
     }
     names.logs.sort_unstable();
@@ -116,7 +119,8 @@ fn is_leftover(name: &str) -> bool {
     let is_marker = |(base, rest)| Boundary::parse(base, rest).is_some() || Seal::parse(base, rest).is_some();
     let deleted = name.ends_with(".deleted")
         && !name.ends_with(".checkpoint.deleted")
-        && !offset_of(name).is_some_and(is_marker);
+        && !offset_of(name).is_some_and(is_marker)
+        && Listing::parse(name).is_none();
     deleted || name.ends_with(".cleaned") || name.ends_with(".swap")
 }
 

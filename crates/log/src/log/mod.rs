@@ -7,12 +7,14 @@ mod compact;
 mod damage;
 mod identity;
 mod import;
+mod inventory;
 mod leftovers;
 mod lost_epochs;
 mod open;
 mod partition_metadata;
 mod read;
 mod recover;
+mod repair;
 mod retention;
 mod roll;
 mod seals;
@@ -37,11 +39,13 @@ pub use compact::{
 pub use identity::LogIdentity;
 pub use open::{LoadReport, OpenOptions, Repair};
 pub use read::{Fetched, ReadUpTo};
+pub use repair::{CheckedSegment, Offered, Rewrite, RewriteStep, SegmentCheck};
 pub use retention::Deleted;
 pub use tiered::{ExportedSegment, LogPrefix};
 pub use times::TimestampOffset;
 
 use self::boundaries::Boundary;
+use self::inventory::Inventory;
 use self::seals::Seal;
 use crate::config::LogConfig;
 use crate::dir::{LogDir, PartitionDir, RemovalReason};
@@ -122,6 +126,11 @@ pub struct Log {
     boundaries: Vec<Boundary>,
     /// The seals on disk. Those of restored producer snapshots come first.
     seals: Vec<Seal>,
+    inventory: Inventory,
+    /// Whether any segment has holes.
+    has_holes: bool,
+    /// See [`Log::is_state_incomplete`].
+    is_state_incomplete: bool,
     /// See [`Log::unverified_gap`].
     unverified_gap: Option<Offset>,
     /// The partition directory's current path, shared with pending flushes. Created with the first flush.

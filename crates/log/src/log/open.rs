@@ -9,7 +9,7 @@ use ottla_records::mutant;
 use uuid::Uuid;
 
 use super::identity::unless_corrupt;
-use super::{Log, RecentBatches, leftovers, partition_metadata};
+use super::{Inventory, Log, RecentBatches, leftovers, partition_metadata};
 use crate::config::LogConfig;
 use crate::dir::closed::ClosedSegment;
 use crate::dir::{ClosedLogs, LogDir, PartitionDir, RemovalReason};
@@ -199,6 +199,17 @@ impl fmt::Display for Repair {
     }
 }
 
+/// What the caller of an open function knows about the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// All its records are on this disk.
+    Local,
+    /// See [`Log::open_tiered`].
+    Tiered,
+    /// See [`Log::open_repairable`].
+    Repairable { is_topic_tiered: bool },
+}
+
 impl Log {
     /// Creates a partition directory, or reuses an empty one, and opens a log in it. The directory becomes
     /// durable with the first flush.
@@ -239,7 +250,7 @@ impl Log {
         partition: &PartitionDir,
         options: &OpenOptions,
     ) -> Result<(Log, LoadReport), Error> {
-        Log::open_as(dir, partition, options, false)
+        Log::open_as(dir, partition, options, Kind::Local)
     }
 
     /// Opens a log that may have records in remote storage, from its summary in `closed` if possible.
@@ -255,10 +266,20 @@ impl Log {
         options: &OpenOptions,
         closed: Option<&ClosedLogs>,
     ) -> Result<(Log, LoadReport), Error> {
-        let known = closed.map(|closed| Log::open_closed_as(dir, partition, options, closed, true));
+        Log::open_with(dir, partition, options, closed, Kind::Tiered)
+    }
+
+    pub(super) fn open_with(
+        dir: &LogDir,
+        partition: &PartitionDir,
+        options: &OpenOptions,
+        closed: Option<&ClosedLogs>,
+        kind: Kind,
+    ) -> Result<(Log, LoadReport), Error> {
+        let known = closed.map(|closed| Log::open_closed_as(dir, partition, options, closed, kind));
         match known.transpose()?.flatten() {
             Some(log) => Ok((log, LoadReport::default())),
-            None => Log::open_as(dir, partition, options, true),
+            None => Log::open_as(dir, partition, options, kind),
         }
     }
 
@@ -266,15 +287,15 @@ impl Log {
         dir: &LogDir,
         partition: &PartitionDir,
         options: &OpenOptions,
-        is_tiered: bool,
+        kind: Kind,
     ) -> Result<(Log, LoadReport), Error> {
         if !dir.blocks_when_full() {
-            return Log::open_in(dir, partition, options, is_tiered);
+            return Log::open_in(dir, partition, options, kind);
         }
         // First try without blocking on a full disk: a node that cannot start cannot free space. Index
         // entries can stay in memory.
-        match Log::open_in(&dir.failing_when_full(), partition, options, is_tiered) {
-            Err(error) if error.is_transient() => Log::open_in(dir, partition, options, is_tiered),
+        match Log::open_in(&dir.failing_when_full(), partition, options, kind) {
+            Err(error) if error.is_transient() => Log::open_in(dir, partition, options, kind),
             opened => {
                 let (mut log, report) = opened?;
                 log.dir = dir.clone();
@@ -288,15 +309,15 @@ impl Log {
         dir: &LogDir,
         partition: &PartitionDir,
         options: &OpenOptions,
-        is_tiered: bool,
+        kind: Kind,
     ) -> Result<(Log, LoadReport), Error> {
         dir.check()?;
         let path = dir.partition_path(partition);
         let mut report = LoadReport::default();
-        let names = leftovers::resolve(dir, &path, &mut report)?;
+        let mut names = leftovers::resolve(dir, &path, &mut report)?;
         let disk = &**dir.disk();
         let topic_id = match partition_metadata::read(disk, &path) {
-            Err(Error::Corrupt { path, .. }) if !options.clean => {
+            Err(Error::Corrupt { path, .. }) if !options.clean || matches!(kind, Kind::Repairable { .. }) => {
                 report.repairs.push(Repair::LostTopicId { file: path });
                 None
             }
@@ -306,12 +327,15 @@ impl Log {
         let is_damaged = epochs.is_none();
         let mut log = Log::empty(dir, path, topic_id, epochs.unwrap_or_default(), options);
         log.segments.reserve_exact(names.logs.len().max(1));
-        log.is_tiered = is_tiered;
+        log.is_tiered = kind != Kind::Local;
+        log.inventory.is_kept = matches!(kind, Kind::Repairable { .. });
         log.snapshots = names.snapshots.clone();
-        log.seals = names.seals;
-        log.boundaries = names.boundaries;
+        log.seals = std::mem::take(&mut names.seals);
+        log.boundaries = std::mem::take(&mut names.boundaries);
         log.dir_changes = u32::from(!report.repairs.is_empty());
-        for base in names.logs {
+        let options =
+            &OpenOptions { recovery_point: log.load_inventory(&mut names, options)?, ..options.clone() };
+        for base in names.logs.iter().copied() {
             let files = SegmentFiles {
                 dir,
                 path: &log.path,
@@ -332,6 +356,13 @@ impl Log {
             segment.size > 0 && is_durable
         });
         let has_lost_epochs = is_damaged || (log.epochs().is_empty() && has_durable_records);
+        log.scan_suspects(options)?;
+        if (has_lost_epochs || log.epochs().is_empty() && options.recovery_point > 0)
+            && log.holes().next().is_some()
+        {
+            let reason = "it is lost together with batches, from which it would be rebuilt";
+            return Err(Error::corrupt(&log.path.join(crate::epochs::FILE), 0, reason));
+        }
         let was_compacting =
             report.repairs.iter().any(|repair| matches!(repair, Repair::FinishedSwap { .. }));
         let saved_start = log.epochs().first().map(|first| first.start_offset);
@@ -340,6 +371,9 @@ impl Log {
             Some(producers) => Some(producers.end_offset),
             None => log.end_of_last(options, &mut report)?,
         };
+        if let Kind::Repairable { is_topic_tiered } = kind {
+            log.check_for_missing_end(known_end, &names, options, is_topic_tiered)?;
+        }
         if !was_compacting {
             // Compaction can leave a snapshot in a gap.
             let snapshots = names.snapshots.iter().filter(|_| !options.config.compact);
@@ -377,6 +411,7 @@ impl Log {
             }
         }
         log.update_seals()?;
+        log.settle_suspects()?;
         Ok((log, report))
     }
 
@@ -390,7 +425,7 @@ impl Log {
         options: &OpenOptions,
         closed: &ClosedLogs,
     ) -> Result<Option<Log>, Error> {
-        Log::open_closed_as(dir, partition, options, closed, false)
+        Log::open_closed_as(dir, partition, options, closed, Kind::Local)
     }
 
     fn open_closed_as(
@@ -398,7 +433,7 @@ impl Log {
         partition: &PartitionDir,
         options: &OpenOptions,
         closed: &ClosedLogs,
-        is_tiered: bool,
+        kind: Kind,
     ) -> Result<Option<Log>, Error> {
         dir.check()?;
         let Some((known, stamp)) = closed.find(&partition.to_string()) else { return Ok(None) };
@@ -411,7 +446,8 @@ impl Log {
         let mut log =
             Log::empty(dir, path, known.topic_id, Epochs::in_file(known.epochs, known.end), options);
         log.segments.reserve_exact(known.segments.len());
-        log.is_tiered = is_tiered;
+        log.is_tiered = kind != Kind::Local;
+        log.inventory.is_kept = matches!(kind, Kind::Repairable { .. });
         log.snapshots = known.snapshots;
         for ClosedSegment { base, size, offsets, times } in known.segments {
             let files = SegmentFiles {
@@ -433,6 +469,8 @@ impl Log {
                 return Ok(None);
             }
         }
+        // A log has a summary only if its inventory is full.
+        log.inventory.listings = log.full_inventory().collect();
         let mut report = LoadReport::default();
         log.init_state(Some(known.end), None, false, options, &mut report)?;
         Ok(Some(log))
@@ -478,6 +516,9 @@ impl Log {
             unsynced_snapshots: Vec::new(),
             boundaries: Vec::new(),
             seals: Vec::new(),
+            inventory: Inventory::default(),
+            has_holes: false,
+            is_state_incomplete: false,
             unverified_gap: None,
             location: None,
         }

@@ -44,7 +44,7 @@ impl Log {
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if `offset` is below the log start offset, [remote](Log::is_remote) or above the log
-    /// end offset.
+    /// end offset. [`Error::Corrupt`] if the next batch may be in a [hole](Log::holes).
     pub fn read(
         &self,
         offset: Offset,
@@ -73,7 +73,10 @@ impl Log {
             }
         };
         let segment = &self.segments[at];
-        let end = self.position_of_bound(at, bound)?;
+        let end = match segment.holes().iter().find(|hole| hole.bytes.start > located.position) {
+            Some(hole) if hole.offsets.start <= bound => hole.bytes.start,
+            _ => self.position_of_bound(at, bound)?,
+        };
         let max_bytes = u32::try_from(max_bytes).unwrap_or(u32::MAX);
         let wanted = if min_one { max_bytes.max(located.size) } else { max_bytes };
         let len = wanted.min(end.saturating_sub(located.position));

@@ -37,13 +37,14 @@ impl Log {
             let files = segment.files(&self.dir, &self.path);
             let transactions = transaction_indexes.contains(&segment.base);
             let invalid = segment.load_indexes(files, transactions, !options.clean || at + 1 < trusted)?;
-            if let Some(reason) = invalid.or_else(|| self.broken_seal(at)) {
+            let suspect = segment.damage.as_ref().map(|_| "the segment is damaged");
+            if let Some(reason) = suspect.or(invalid).or_else(|| self.broken_seal(at)) {
                 let file = files.path_of(FileKind::Log);
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
                 let recovered = self.rebuild_indexes(at, options, report)?;
                 if at + 1 == self.segments.len() {
                     producers = Some(recovered);
-                } else if !options.clean {
+                } else if !options.clean && self.segments[at].holes().is_empty() {
                     self.snapshot_before(at + 1, recovered)?;
                 }
             }
@@ -80,6 +81,10 @@ impl Log {
             producers = producers.map(|recovered| self.snapshot_before(at, recovered)).transpose()?;
             let cuts = report.repairs.len();
             producers = Some(self.recover_segment(at, producers.take(), options, report)?);
+            self.is_state_incomplete |= !self.segments[at].holes().is_empty();
+            if self.is_state_incomplete {
+                self.begin_rebuild(at)?;
+            }
             at += 1;
             if report.repairs[cuts..].iter().any(|repair| matches!(repair, Repair::CutOff { .. })) {
                 self.remove_segments_from(at, options.now_ms, report)?;
@@ -95,7 +100,7 @@ impl Log {
         options: &OpenOptions,
         report: &mut LoadReport,
     ) -> Result<Producers, Error> {
-        if at + 1 < self.segments.len() {
+        if at + 1 < self.segments.len() && self.segments[at].damage.is_none() {
             self.verify_segment(at)?;
         }
         self.begin_rebuild(at)?;
@@ -127,7 +132,9 @@ impl Log {
         if end > base {
             return Ok(false);
         }
-        if self.config.compact && mutant::is("lost-tail-taken-for-gap") {
+        if self.segments[at - 1].damage.is_some()
+            || (self.config.compact && mutant::is("lost-tail-taken-for-gap"))
+        {
             return Ok(true);
         }
         match self.boundary_at(base).map(|boundary| boundary.previous_end) {
@@ -238,15 +245,27 @@ impl Log {
         }
         let is_trusted = options.clean || at < self.segment_at(options.recovery_point);
         let mut epoch = self.epoch_before(base);
-        let Log { dir, path, segments, epochs, config, .. } = self;
+        let Log { dir, path, segments, epochs, config, is_state_incomplete, .. } = self;
         let segment = &mut segments[at];
         let files = segment.files(dir, path);
         let file = files.file(FileKind::Log)?;
         let end = u64::from(segment.size);
         segment.start_recovery(files)?;
-        let mut batches = Batches::new(files, &*file, 0, end);
+        let holes = segment.holes().to_vec();
+        let mut batches =
+            Batches::new(files, &*file, 0, end).without(holes.iter().map(|hole| hole.bytes.clone()));
+        let mut holes = holes.iter().peekable();
         let mut invalid = None;
-        while let Some((position, entry)) = batches.next()? {
+        loop {
+            let next = batches.next()?;
+            let reached = next.as_ref().map_or(u32::MAX, |(position, _)| *position);
+            while let Some(hole) = holes.next_if(|hole| hole.bytes.start <= reached) {
+                segment.size = hole.bytes.end;
+                // The hole may have the marker that aborts an open transaction.
+                *is_state_incomplete |=
+                    !hole.offsets.is_empty() && producers.first_undecided_offset().is_some();
+            }
+            let Some((position, entry)) = next else { break };
             let entry = match entry {
                 Ok(entry) => entry,
                 Err(error) => {
@@ -284,9 +303,11 @@ impl Log {
         }
         report.segments_checked += 1;
         report.bytes_checked += u64::from(segment.size);
+        producers.end_offset = segment.damage.as_ref().map_or(producers.end_offset, |damage| damage.end);
         let files = self.segments[at].files(&self.dir, &self.path);
         if let Some(invalid) = invalid {
-            let is_torn_tail = self.is_torn_tail((at, end), producers.end_offset, &invalid, options);
+            let is_torn_tail = self.segments[at].damage.is_none()
+                && self.is_torn_tail((at, end), producers.end_offset, &invalid, options);
             let InvalidBatch { position, reason, .. } = invalid;
             if !is_torn_tail {
                 return Err(files.corrupt(FileKind::Log, position.into(), reason));
@@ -336,6 +357,7 @@ impl Log {
             }
         }
         self.remove_snapshots(|offset| damaged.contains(&offset))?;
+        self.is_state_incomplete |= self.has_hole_between(producers.end_offset, offset);
         self.replay_until(&mut producers, offset)?;
         Ok(producers)
     }
@@ -352,14 +374,27 @@ impl Log {
         let (first, mut epoch) = (self.segment_at(from), self.epoch_before(from));
         for segment in self.segments[first..].iter().take_while(|segment| segment.base < offset) {
             let files = segment.files(&self.dir, &self.path);
-            let Some(located) = segment.locate(files, producers.end_offset)? else { continue };
+            let position = match segment.damage {
+                None => segment.locate(files, producers.end_offset)?.map(|located| located.position),
+                Some(_) => Some(0),
+            };
+            let Some(position) = position else { continue };
             let file = files.file(FileKind::Log)?;
-            let mut batches = Batches::new(files, &*file, located.position.into(), segment.size.into());
+            let holes = segment.holes().iter().map(|hole| hole.bytes.clone());
+            let mut batches =
+                Batches::new(files, &*file, position.into(), segment.size.into()).without(holes);
             while let Some((position, entry)) = batches.next()? {
-                let entry = entry
-                    .map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
+                let entry =
+                    entry
+                        .and_then(|entry| {
+                            if self.inventory.is_kept { entry.verify().map(|()| entry) } else { Ok(entry) }
+                        })
+                        .map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
                 if entry.last_offset() >= offset {
                     break;
+                }
+                if entry.last_offset() < from {
+                    continue;
                 }
                 if let Some(batch) = entry.as_batch() {
                     let (base_offset, max_timestamp) = (batch.base_offset, batch.max_timestamp);

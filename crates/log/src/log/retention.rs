@@ -107,6 +107,7 @@ impl Log {
         self.dir.check()?;
         self.prune_snapshots()?;
         self.update_seals()?;
+        self.update_inventory()?;
         self.prune_boundaries(self.recovery_point)?;
         let below_start =
             self.segments[1..].iter().take_while(|next| next.base <= self.start.min(offset)).count();
@@ -155,7 +156,8 @@ impl Log {
         }
         let Log { dir, path, segments, .. } = self;
         let mut count = 0;
-        for segment in segments.iter_mut() {
+        // The timestamps of a hole are unknown, so a damaged segment expires with the next one.
+        for (at, segment) in segments.iter_mut().enumerate().filter(|(_, segment)| segment.damage.is_none()) {
             let files = segment.files(dir, path);
             let is_retained = |timestamp: i64| now_ms.saturating_sub(timestamp) <= retention_ms;
             // A damaged time index must not make a segment expire.
@@ -164,7 +166,7 @@ impl Log {
             {
                 break;
             }
-            count += 1;
+            count = at + 1;
         }
         Ok(count)
     }
@@ -221,6 +223,10 @@ impl Log {
             to_delete.reverse();
         }
         self.dir_changes += 1;
+        self.note_holes();
+        // This records the decision: a segment that is still listed was lost.
+        let unlisted = self.unlist(|listing| bases.binary_search(&listing.base).is_ok());
+        unlisted.inspect_err(|error| self.dir.mark_offline(|| error.to_string()))?;
         let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms.max(0));
         for segment in &to_delete {
             let files = segment.files(&self.dir, &self.path);

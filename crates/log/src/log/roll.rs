@@ -150,7 +150,7 @@ impl Log {
     /// flush.
     pub(super) fn write_snapshot(&mut self) -> Result<(), Error> {
         let offset = self.producers.end_offset;
-        if offset <= self.producers.snapshot_offset {
+        if offset <= self.producers.snapshot_offset || self.is_state_incomplete {
             return Ok(());
         }
         let path = self.snapshot_path(offset);

@@ -11,6 +11,7 @@ mod kafka_files;
 mod model;
 mod pending_flush;
 mod recovery;
+mod repair;
 mod restarts;
 mod retention;
 mod tiered;

@@ -234,6 +234,13 @@ impl Log {
         let Some(next) = self.segments.get(at + 1).filter(|_| self.segments[at].base == base) else {
             return Ok(None);
         };
+        if self.is_state_incomplete || self.segments[at].damage.is_some() {
+            return Err(Error::corrupt(
+                &self.path,
+                0,
+                format!("the segment at offset {base} awaits its repair"),
+            ));
+        }
         let prefix = self.prefix(next.base, now_ms)?;
         let Log { dir, path, segments, .. } = self;
         let segment = &mut segments[at];
@@ -270,7 +277,14 @@ impl Log {
     pub fn prefix(&mut self, end: Offset, now_ms: i64) -> Result<LogPrefix, Error> {
         let producer_snapshot = match valid_snapshot(&self.dir, &self.snapshot_path(end))? {
             Some(bytes) => bytes,
-            None => self.producers_at(end, now_ms)?.encode(),
+            None => {
+                let producers = self.producers_at(end, now_ms)?;
+                if self.is_state_incomplete {
+                    let reason = "it is missing, and some of the batches before it are damaged";
+                    return Err(Error::corrupt(&self.snapshot_path(end), 0, reason));
+                }
+                producers.encode()
+            }
         };
         let epochs = &self.epochs()[..self.epochs().partition_point(|entry| entry.start_offset < end)];
         let leader_epochs = encode_pairs(epochs.iter().map(|entry| (entry.epoch, entry.start_offset)));

@@ -32,9 +32,12 @@ impl Log {
     ) -> Result<Option<TimestampOffset>, Error> {
         let from = self.start;
         for at in 0..self.segments.len() {
-            let Log { dir, path, segments, .. } = self;
+            let Log { dir, path, segments, inventory, .. } = self;
             let segment = &mut segments[at];
             let files = segment.files(dir, path);
+            if inventory.is_kept {
+                segment.check_time_index(files)?;
+            }
             if segment.age_timestamp(files)? < timestamp {
                 continue;
             }
@@ -43,8 +46,17 @@ impl Log {
                 record.timestamp >= timestamp && record.offset >= from
             })?;
             // The matching records of this segment may all be below the log start offset.
-            if found.is_some() {
-                return Ok(found);
+            if let Some(found) = found {
+                // The first record after a hole may not be the first that matches.
+                return match self
+                    .holes()
+                    .find(|(_, hole)| hole.offsets.end == found.offset && from < found.offset)
+                {
+                    Some((file, hole)) => {
+                        Err(Error::corrupt(&file, hole.bytes.start.into(), hole.to_string()))
+                    }
+                    None => Ok(Some(found)),
+                };
             }
         }
         Ok(None)
@@ -56,8 +68,11 @@ impl Log {
         decompressor: &mut Decompressor,
     ) -> Result<Option<TimestampOffset>, Error> {
         let mut latest: Option<(TimestampMs, Offset, usize)> = None;
-        let Log { dir, path, segments, .. } = self;
+        let Log { dir, path, segments, inventory, .. } = self;
         for (at, segment) in segments.iter_mut().enumerate() {
+            if inventory.is_kept {
+                segment.check_time_index(segment.files(dir, path))?;
+            }
             let (timestamp, offset) = segment.max_timestamp(segment.files(dir, path))?;
             if timestamp >= 0 && latest.is_none_or(|(known, _, _)| timestamp > known) {
                 latest = Some((timestamp, offset, at));

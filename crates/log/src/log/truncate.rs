@@ -56,21 +56,15 @@ impl Log {
     fn remove_from(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         self.truncations += 1;
         self.recent.clear();
-        let keep = self.segment_at(offset) + 1;
-        let to_delete = self.segments.split_off(keep);
-        if !to_delete.is_empty() {
-            self.delete_segments(to_delete, RemovalReason::Truncation, now_ms)?;
-            // Make the deletion durable, so that the segments cannot reappear after newly appended records.
-            self.dir.with_descriptors(|| self.dir.sync_dir(&self.path))?;
-        }
-        let Log { dir, path, segments, .. } = self;
-        let active = segments.last_mut().expect("LOG-21: one segment at least was kept");
-        let files = active.files(dir, path);
-        let stored_end = dir.with_descriptors(|| {
-            active.truncate_to(files, offset, now_ms).and_then(|_| active.next_offset(files))
-        })?;
-        self.truncated_in_gap = Some((offset, stored_end)).filter(|_| stored_end < offset);
-        let base = active.base;
+        let base = match self.segments[self.segment_at(offset)].damage.is_some() {
+            true => self.cut_damaged_segment(offset, now_ms)?,
+            false => match self.cut_segment(offset, now_ms) {
+                Err(error) if self.damaged_segment_in(&error).is_some() => {
+                    self.cut_damaged_segment(offset, now_ms)?
+                }
+                cut => cut?,
+            },
+        };
         self.end = offset;
         self.start = self.start.min(offset);
         // The next flush must sync the truncation even if later appends go to another segment. Otherwise a
@@ -84,7 +78,7 @@ impl Log {
             self.producers.end_offset = self.end;
             return Ok(());
         }
-        self.rebuild_producers(now_ms)?;
+        self.examining_before(Offset::MAX, now_ms, |log| log.rebuild_producers(now_ms))?;
         if is_below_epochs {
             // The first saved epoch is the fallback for a lost log start offset, and must not hide the next records.
             match self.dir.clone().with_descriptors(|| self.write_epochs()) {
@@ -93,6 +87,27 @@ impl Log {
             }
         }
         Ok(())
+    }
+
+    /// Removes the batches from `offset` on from the files. Returns the base offset of the segment that was cut.
+    fn cut_segment(&mut self, offset: Offset, now_ms: i64) -> Result<Offset, Error> {
+        let keep = self.segment_at(offset) + 1;
+        let base = self.segments[keep - 1].base;
+        self.unlist(|listing| listing.base == base)?;
+        let to_delete = self.segments.split_off(keep);
+        if !to_delete.is_empty() {
+            self.delete_segments(to_delete, RemovalReason::Truncation, now_ms)?;
+            // Make the deletion durable, so that the segments cannot reappear after newly appended records.
+            self.dir.with_descriptors(|| self.dir.sync_dir(&self.path))?;
+        }
+        let Log { dir, path, segments, .. } = self;
+        let active = segments.last_mut().expect("LOG-21: one segment at least was kept");
+        let files = active.files(dir, path);
+        let stored_end = dir.with_descriptors(|| {
+            active.truncate_to(files, offset, now_ms).and_then(|_| active.next_offset(files))
+        })?;
+        self.truncated_in_gap = Some((offset, stored_end)).filter(|_| stored_end < offset);
+        Ok(active.base)
     }
 
     /// Removes all records and restarts the log at `offset`. The caller must checkpoint the recovery point,
@@ -134,6 +149,7 @@ impl Log {
             }
         }
         self.producers.clear(offset);
+        self.is_state_incomplete = false;
         self.start = offset;
         self.end = offset;
         self.high_watermark = offset;
@@ -150,14 +166,21 @@ impl Log {
         let end = self.end;
         self.remove_snapshots(|offset| offset > end)?;
         self.producers.forget_verifications();
-        if self.producers.is_empty() && self.producers.end_offset >= end && !self.may_lack_producers() {
+        if self.producers.is_empty()
+            && self.producers.end_offset >= end
+            && !self.may_lack_producers()
+            && !self.is_state_incomplete
+        {
             // With no producers now, there are none to restore.
             self.producers.end_offset = end;
             self.producers.snapshot_offset = self.snapshots.last().copied().unwrap_or(0);
             return Ok(());
         }
-        let before = std::mem::take(&mut self.producers);
-        self.producers = self.dir.clone().with_descriptors(|| self.producers_at(end, now_ms))?;
+        let rebuilt = self.dir.clone().with_descriptors(|| self.producers_at(end, now_ms));
+        // The examination of the damage must not write a snapshot of the outdated state.
+        self.is_state_incomplete |=
+            rebuilt.as_ref().is_err_and(|error| self.damaged_segment_in(error).is_some());
+        let before = std::mem::replace(&mut self.producers, rebuilt?);
         self.producers.keep_unreplicated(before);
         // The replayed markers would hold back the last stable offset until the high watermark moves again.
         if !mutant::is("truncation-lowers-stable-offset") {

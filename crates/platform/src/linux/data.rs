@@ -25,6 +25,24 @@ pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<
     }
 }
 
+/// Reads at `position` until `buffer` is full or the file ends, and leaves only those pages in the page cache that were there
+/// before. Turns read-ahead off for this descriptor.
+pub fn read_without_caching(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::Random);
+    let cached = match read_cached(file, buffer, position) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+        // Without a way to tell, dropping the pages could evict those of a consumer.
+        Err(_) => return crate::portable::read_without_caching(file, buffer, position),
+        Ok(cached) => cached,
+    };
+    let rest = position + cached as u64;
+    let loaded = crate::portable::read_without_caching(file, &mut buffer[cached..], rest)?;
+    if let Some(len) = std::num::NonZeroU64::new(loaded as u64) {
+        let _ = rustix::fs::fadvise(file, rest, Some(len), Advice::DontNeed);
+    }
+    Ok(cached + loaded)
+}
+
 /// Loads a range of a file that is read sequentially into the page cache, without copying it. Waits for the disk, and
 /// stops at the end of the file.
 ///

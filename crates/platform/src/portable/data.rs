@@ -17,6 +17,18 @@ pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Reads at `position` until `buffer` is full or the file ends. POSIX cannot keep the pages out of the page cache.
+pub fn read_without_caching(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match retry_on_intr(|| rustix::io::pread(file, &mut buffer[filled..], position + filled as u64))? {
+            0 => break,
+            read => filled += read,
+        }
+    }
+    Ok(filled)
+}
+
 /// Reads up to `len` bytes of a file and sends them to a non-blocking socket. Returns the number of bytes sent, which
 /// is 0 at the end of the file.
 pub fn send_file(socket: BorrowedFd<'_>, file: &File, position: u64, len: usize) -> io::Result<usize> {

@@ -63,11 +63,14 @@ impl Log {
             range.end < self.segments.len()
                 && self.hold.is_none_or(|hold| self.segments[range.end].base < hold)
                 && rewritten.truncations == self.truncations
+                && !self.is_damaged()
                 && self.segments[range.clone()].iter().map(|segment| &segment.key).eq(sources)
         });
         let Some(replaced) = replaced else { return Ok(None) };
         // The replaced segments are durable, and the new ones end elsewhere.
         self.prune_checkpointed_boundaries(self.segments[replaced.end].base)?;
+        let bases = self.segments[replaced.start].base..self.segments[replaced.end].base;
+        self.unlist(|listing| bases.contains(&listing.base))?;
         if let Err(error) = self.rename_all(&rewritten.output.segments, UNFINISHED, FINISHED) {
             // The old segments are intact. Remove the partial `.swap` set so that startup does not treat it
             // as complete.
@@ -88,6 +91,7 @@ impl Log {
         self.segments.splice(replaced, new);
         self.dir_changes += 1;
         self.update_seals()?;
+        self.update_inventory()?;
         Ok(Some(Replaced { dir: self.dir.clone(), old }))
     }
 

@@ -1,0 +1,243 @@
+//! Logs with holes: finding them, reading around them, and filling them from another copy.
+
+use super::*;
+use crate::fs::{Fault, OpenMode};
+use crate::{Offered, RewriteStep};
+
+/// The end of the test log, which has segments at 0, 20, 40 and 60.
+const END: Offset = 70;
+
+fn name(base: Offset, extension: &str) -> String {
+    format!("{base:020}.{extension}")
+}
+
+/// Returns a closed log with an inventory, and its batches by base offset.
+fn listed() -> (Bench, Vec<(Offset, Vec<u8>)>) {
+    let (bench, mut log) = empty_log(LogConfig { index_interval_bytes: 1, ..four_batch_segments() });
+    log.keep_inventory();
+    fill(&mut log, 14, 5);
+    let batch_at = |offset| log.read(offset, 1, true, ReadUpTo::LogEnd).unwrap().slice.to_vec().unwrap();
+    let batches = (0..END).step_by(5).map(|offset| (offset, batch_at(offset))).collect();
+    log.flush(NOW).unwrap();
+    log.close().unwrap();
+    (bench, batches)
+}
+
+impl Bench {
+    fn try_repairable(&self, clean: bool, recovery_point: Offset) -> Result<Log, Error> {
+        let options = OpenOptions { recovery_point, high_watermark: i64::MAX, ..self.options(clean) };
+        Log::open_repairable(&self.dir(), &partition(), &options, None, false).map(|(log, _)| log)
+    }
+
+    fn repairable(&self, clean: bool) -> Log {
+        self.try_repairable(clean, END).unwrap()
+    }
+
+    /// Changes a file durably, and in place.
+    fn alter(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+        let mut bytes = self.file(name);
+        change(&mut bytes);
+        let file = self.disk.open(&Path::new("/data/t-0").join(name), OpenMode::Write).unwrap();
+        file.truncate(0).unwrap();
+        file.write_at(&mut [std::io::IoSlice::new(&bytes)], 0).unwrap();
+        file.sync().unwrap();
+    }
+}
+
+/// Checks and examines every segment, as the scrub does. Returns the number of problems.
+fn scrub(log: &mut Log) -> Result<usize, Error> {
+    let mut problems = 0;
+    for base in bases(log) {
+        let mut check = log.begin_check(base, None);
+        while check.step()? {}
+        if check.result().problem.is_some() && !check.result().was_damaged {
+            problems += 1;
+            log.examine_segment(base, NOW)?;
+        }
+    }
+    Ok(problems)
+}
+
+fn holes(log: &Log) -> Vec<std::ops::Range<Offset>> {
+    log.holes().map(|(_, hole)| hole.offsets.clone()).collect()
+}
+
+/// Fills all holes from `copy`, one batch at a time. Returns the offsets that were needed.
+fn repair(log: &mut Log, copy: &[(Offset, Vec<u8>)]) -> Result<Vec<Offset>, Error> {
+    let mut needed = Vec::new();
+    while let Some(mut rewrite) = log.begin_rewrite() {
+        loop {
+            match rewrite.step()? {
+                RewriteStep::Continue => {}
+                RewriteStep::Needs(offset) => {
+                    let (_, batch) = copy.iter().find(|(base, _)| *base == offset).unwrap();
+                    assert_eq!(rewrite.offer(batch, false)?, Offered::Taken);
+                    needed.push(offset);
+                }
+                RewriteStep::Done => break,
+            }
+        }
+        log.finish_rewrite(&rewrite, false, NOW)?;
+    }
+    log.complete_state(NOW).map(|()| needed)
+}
+
+fn assert_whole(log: &mut Log, case: &str) {
+    assert!(!log.is_damaged(), "{case}");
+    assert_eq!(scrub(log).unwrap(), 0, "{case}");
+    let offsets: Vec<Offset> = records(log, 0).iter().map(|record| record.0).collect();
+    assert_eq!(offsets, (0..END).collect::<Vec<_>>(), "{case}");
+}
+
+#[test]
+fn a_missing_segment_is_a_hole_wherever_it_was() {
+    for (clean, base) in [true, false].into_iter().flat_map(|clean| [0, 20, 60].map(|base| (clean, base))) {
+        let (bench, copy) = listed();
+        ["log", "index", "timeindex"].iter().for_each(|extension| bench.remove(&name(base, extension)));
+        let lost = base..END.min(base + 20);
+        drop(bench.repairable(clean));
+        let mut log = bench.repairable(false);
+        assert_eq!((holes(&log), log.log_start(), log.log_end()), (vec![lost.clone()], 0, END));
+        assert!(matches!(log.read(base, 1000, true, ReadUpTo::LogEnd), Err(Error::Corrupt { .. })));
+        assert_eq!(repair(&mut log, &copy).unwrap(), lost.step_by(5).collect::<Vec<_>>());
+        assert_whole(&mut log, &format!("{base}, clean: {clean}"));
+    }
+}
+
+#[test]
+fn a_change_of_any_byte_is_found_and_costs_at_most_two_batches() {
+    let size = batch(5, NOW).len();
+    // Every byte of two headers, and one of the records.
+    for position in (size..size + 62).chain(3 * size..3 * size + 62) {
+        let (bench, copy) = listed();
+        let mut log = bench.repairable(true);
+        bench.alter(&name(20, "log"), |bytes| bytes[position] ^= 0x11);
+        assert_eq!(scrub(&mut log).unwrap(), 1, "byte {position}");
+        let needed = repair(&mut log, &copy).unwrap();
+        assert!(matches!(needed.len(), 1 | 2), "byte {position}: {needed:?}");
+        assert_eq!(
+            bench.file(&name(20, "log")),
+            copy[4..8].iter().flat_map(|it| it.1.clone()).collect::<Vec<u8>>()
+        );
+        assert_whole(&mut log, &format!("byte {position}"));
+    }
+}
+
+#[test]
+fn reads_end_before_a_hole_and_go_on_after_it() {
+    let (bench, _) = listed();
+    let size = batch(5, NOW).len();
+    bench.alter(&name(20, "log"), |bytes| bytes[size..size + 100].fill(0));
+    let mut log = bench.repairable(true);
+    scrub(&mut log).unwrap();
+    assert_eq!(holes(&log), vec![25..30]);
+    let read = |offset| log.read(offset, 1 << 20, true, ReadUpTo::LogEnd).map(|read| read.slice.len());
+    assert_eq!((read(20).unwrap(), read(30).unwrap()), (size, 2 * size));
+    assert!((25..30).all(|offset| read(offset).is_err()));
+}
+
+#[test]
+fn a_wrong_index_is_rebuilt_without_another_replica() {
+    for extension in ["index", "timeindex"] {
+        let (bench, _) = listed();
+        let mut log = bench.repairable(true);
+        bench.alter(&name(20, extension), |bytes| bytes[7] ^= 0x40);
+        assert_eq!(scrub(&mut log).unwrap(), 1, "{extension}");
+        assert_whole(&mut log, extension);
+    }
+}
+
+#[test]
+fn only_the_lost_batches_are_taken() {
+    let (bench, copy) = listed();
+    bench.remove(&name(20, "log"));
+    let mut log = bench.repairable(true);
+    let mut rewrite = log.begin_rewrite().unwrap();
+    while rewrite.step().unwrap() != RewriteStep::Needs(20) {}
+    let mut corrupt = copy[4].1.clone();
+    corrupt[100] ^= 1;
+    let of_later_epoch = build(BatchBuilder::new(18).leader_epoch(1), 5, NOW);
+    for (batches, result) in [
+        (&corrupt, Offered::Invalid),
+        (&copy[3].1, Offered::Invalid),
+        (&of_later_epoch, Offered::Diverging),
+        (&copy[5].1, Offered::AfterGap),
+    ] {
+        assert_eq!(rewrite.offer(batches, false).unwrap(), result);
+        assert_eq!(rewrite.step().unwrap(), RewriteStep::Needs(20));
+    }
+}
+
+#[test]
+fn a_hole_that_is_given_up_stays_closed_and_its_file_is_kept() {
+    let (bench, _) = listed();
+    bench.alter(&name(20, "log"), |bytes| bytes.truncate(bytes.len() - 1));
+    let (damaged, mut log) = (bench.file(&name(20, "log")), bench.repairable(true));
+    let mut rewrite = log.begin_rewrite().unwrap();
+    loop {
+        match rewrite.step().unwrap() {
+            RewriteStep::Continue => {}
+            RewriteStep::Needs(_) => rewrite.skip_hole(),
+            RewriteStep::Done => break,
+        }
+    }
+    let kept = log.finish_rewrite(&rewrite, true, NOW).unwrap();
+    assert_eq!(bench.file(kept[0].file_name().unwrap().to_str().unwrap()), damaged);
+    drop((rewrite, log));
+    let mut log = bench.repairable(false);
+    assert_eq!((log.is_damaged(), scrub(&mut log).unwrap()), (false, 0));
+    let offsets: Vec<Offset> = records(&log, 0).iter().map(|record| record.0).collect();
+    assert_eq!(offsets, (0..35).chain(40..END).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_power_loss_in_any_call_of_a_repair_loses_nothing_more() {
+    for call in 0.. {
+        let (bench, copy) = listed();
+        bench.disk.sync_dir(Path::new("/data/t-0")).unwrap();
+        bench.alter(&name(20, "log"), |bytes| bytes[700] ^= 1);
+        let mut log = bench.repairable(true);
+        bench.disk.fail_at(bench.disk.calls() + call, Fault::PowerCut);
+        let _ = scrub(&mut log).and_then(|_| repair(&mut log, &copy));
+        if bench.disk.is_on() {
+            assert!(call > 20, "the repair made only {call} calls");
+            return;
+        }
+        drop(log);
+        bench.disk.power_on(call);
+        let mut log = bench.repairable(false);
+        scrub(&mut log).unwrap();
+        assert!(repair(&mut log, &copy).unwrap().iter().all(|offset| *offset == 25), "call {call}");
+        assert_whole(&mut log, &format!("call {call}"));
+    }
+}
+
+#[test]
+fn deletions_and_truncations_are_no_damage() {
+    let (bench, _) = listed();
+    let mut log = bench.repairable(true);
+    log.delete_records_before(25).unwrap();
+    log.apply_retention(NOW).unwrap();
+    log.truncate_to(45, NOW).unwrap();
+    assert_eq!(bases(&log), [20, 40]);
+    drop(log);
+    let options = OpenOptions { recovery_point: 40, log_start: 25, ..bench.options(false) };
+    let (log, _) = Log::open_repairable(&bench.dir(), &partition(), &options, None, false).unwrap();
+    assert_eq!((log.is_damaged(), log.log_end()), (false, 45));
+}
+
+#[test]
+fn a_truncation_that_finds_damage_keeps_the_open_transactions() {
+    let (bench, mut log) = empty_log(four_batch_segments());
+    log.keep_inventory();
+    let coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
+    log.append_as_leader(&coordinator, &[accepted(&transactional(7, 0, 0, 5))]).unwrap();
+    fill(&mut log, 6, 5);
+    let copy = [(20, log.read(20, 1, true, ReadUpTo::LogEnd).unwrap().slice.to_vec().unwrap())];
+    log.flush(NOW).unwrap();
+    bench.alter(&name(20, "log"), |bytes| bytes[100] ^= 1);
+    log.truncate_to(30, NOW).unwrap();
+    assert!(log.is_state_incomplete());
+    repair(&mut log, &copy).unwrap();
+    assert_eq!(log.first_undecided_offset(), Some(0));
+}
