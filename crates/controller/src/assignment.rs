@@ -127,6 +127,13 @@ impl LocalBroker {
         }
     }
 
+    /// Returns whether broker `id` reports the directory of a replica with holes as lost, so that it neither leads nor is elected.
+    /// The last member of the ISR stays, because it serves the rest of its log, and it can be repaired in any role.
+    #[must_use]
+    pub fn withdraws_damaged_replica(id: i32, partition: &Partition) -> bool {
+        partition.has_leader() && partition.isr.iter().any(|member| *member != id)
+    }
+
     /// Returns whether this broker has the only replica and lost the leadership only through its controlled
     /// shutdown. Such a partition is served until the connections close, because clients have no other leader
     /// to go to.

@@ -167,7 +167,7 @@ pub struct CheckpointFiles {
     dir: LogDir,
     /// The last content read from or written to each file.
     contents: HashMap<CheckpointKind, Vec<CheckpointEntry>>,
-    /// The [required](REQUIRED) files that were missing or blank when they were read.
+    /// The [required](REQUIRED) files that were missing, blank or corrupt when they were read.
     missing: Vec<CheckpointKind>,
     /// Counts the changes that outdate offsets which were collected earlier.
     changes: u64,
@@ -180,7 +180,7 @@ impl CheckpointFiles {
     /// Reads the checkpoint files of `dir`, which contains `partitions`.
     ///
     /// # Errors
-    /// An I/O error, or a corrupt file other than the cleaner's checkpoint.
+    /// An I/O error. A corrupt file counts as missing.
     pub fn read(
         dir: &LogDir,
         partitions: impl IntoIterator<Item = Name>,
@@ -196,18 +196,16 @@ impl CheckpointFiles {
         let present = partitions.into_iter().map(|name| (name, Checkpoints::default())).collect();
         let mut unopened = Unopened { present, absent: HashMap::new() };
         for kind in KINDS {
-            let entries = match dir.read_checkpoint(kind) {
-                // Losing this file only means that the logs are compacted from the start again, so they are
-                // still served.
-                Err(error @ Error::Corrupt { .. }) if kind == CheckpointKind::Cleaner => {
+            let (entries, is_corrupt) = match dir.read_checkpoint(kind) {
+                Err(error @ Error::Corrupt { .. }) => {
                     tracing::warn!(
-                        "failed to read the cleaner checkpoint: {error}; the logs in this directory will be compacted from the start"
+                        "{error}; treating the file as missing, and deriving its offsets from the logs"
                     );
-                    Vec::new()
+                    (Vec::new(), true)
                 }
-                entries => entries?,
+                entries => (entries?, false),
             };
-            if entries.is_empty() && REQUIRED.contains(&kind) && !dir.has_checkpoint(kind)? {
+            if entries.is_empty() && REQUIRED.contains(&kind) && (is_corrupt || !dir.has_checkpoint(kind)?) {
                 unopened.present.values_mut().for_each(|it| *it.of_kind_mut(kind) = OpenOptions::LOST);
                 files.missing.push(kind);
             }

@@ -158,7 +158,7 @@ impl Replica {
 
     fn compaction_rules(&self) -> Option<CompactionRules> {
         let config = &self.config;
-        self.is_compacted().then(|| CompactionRules {
+        (self.is_compacted() && !self.is_damaged()).then(|| CompactionRules {
             min_lag_ms: config.min_compaction_lag_ms,
             max_lag_ms: config.max_compaction_lag_ms,
             min_dirty_ratio: config.min_cleanable_dirty_ratio,

@@ -12,7 +12,11 @@ impl Replica {
     /// Closes the gap that a leader has if, as a follower, it truncated into a compaction gap or crashed while it crossed one.
     pub(crate) fn repair_log_end(&mut self, host: &impl Host) {
         // During an import, the next offset belongs to the source.
-        if !self.is_end_unchecked || self.config.import().is_some() || self.tier_hold() != TierHold::None {
+        if !self.is_end_unchecked
+            || self.is_damaged()
+            || self.config.import().is_some()
+            || self.tier_hold() != TierHold::None
+        {
             return;
         }
         let closed = self.close_end_gap(host);

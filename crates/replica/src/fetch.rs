@@ -141,7 +141,8 @@ impl Replica {
         match self.check_leader(fetch.leader_epoch) {
             Err(ErrorCode::NotLeaderOrFollower)
                 if matches!(reader, Reader::Client { from_followers: true, .. })
-                    && matches!(self.role, Role::Follows(_)) => {}
+                    && matches!(self.role, Role::Follows(_))
+                    && !self.is_damaged() => {}
             led => led?,
         }
         let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition.into()) };
@@ -209,8 +210,15 @@ impl Replica {
             return Ok(read);
         }
         let fetched = log.read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
-            ReadError::of_log(error, |error| error!("failed to read from partition {self:?}: {error}"))
+            ReadError::of_log(error, |error| match log.is_damaged() {
+                // The repair has reported the damage, and the reader retries until it ends.
+                true => debug!("failed to read from partition {self:?}: {error}"),
+                false => error!("failed to read from partition {self:?}: {error}"),
+            })
         })?;
+        if self.fetch_watch.is_suspect(fetch.offset, host.now_ms()) {
+            log.suspect_range(fetch.offset, fetched.slice.len() as u32);
+        }
         read.fill(fetched, fetch.offset < log.active_base());
         Ok(read)
     }

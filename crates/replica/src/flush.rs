@@ -41,7 +41,7 @@ impl Replica {
         self.commit_flushed(host);
     }
 
-    fn commit_flushed(&mut self, host: &impl Host) {
+    pub(crate) fn commit_flushed(&mut self, host: &impl Host) {
         if let (Some(log), Role::Leads(leader)) = (&self.log, &mut self.role) {
             let progress = leader.raise_watermark_limit(watermark_limit(log), host, host.now_ms());
             self.advance(progress);

@@ -81,7 +81,10 @@ impl Replica {
     pub fn next_request(&mut self, host: &impl Host) -> FollowerRequest {
         self.apply_tiering(host);
         loop {
-            let Role::Follows(follower) = &mut self.role else { return FollowerRequest::Nothing };
+            // A fetch would keep a damaged replica in the ISR.
+            let (false, Role::Follows(follower)) = (self.is_damaged(), &mut self.role) else {
+                return FollowerRequest::Nothing;
+            };
             let now_ms = host.now_ms();
             let wait = FollowerRequest::Wait { until_ms: now_ms + METADATA_WAIT_MS };
             match follower.next(now_ms) {
@@ -139,7 +142,10 @@ impl Replica {
                 Next::Fetch(fetch) => match self.log.as_ref().and_then(Log::unverified_gap) {
                     // Until its registration, the replica may turn out to be the last one that has these records.
                     Some(_) if host.is_electable(fetch.leader_epoch).is_none() => return wait,
-                    Some(gap) => self.truncate(gap, host),
+                    Some(gap) => {
+                        self.truncate(gap, host);
+                        self.copy_again();
+                    }
                     None => {
                         let log_start = self.log_start.durable(fetch.log_start);
                         return FollowerRequest::Fetch(Fetch { log_start, ..fetch });
@@ -161,6 +167,9 @@ impl Replica {
         response: Result<Fetched<'_>, ErrorCode>,
         host: &impl Host,
     ) -> usize {
+        if self.is_damaged() {
+            return 0;
+        }
         if request.is_comparison() {
             self.compare_copied_tail(request, response, host);
             return 0;
@@ -211,7 +220,7 @@ impl Replica {
         response: Result<i64, ErrorCode>,
         host: &impl Host,
     ) {
-        let Role::Follows(follower) = &mut self.role else { return };
+        let (false, Role::Follows(follower)) = (self.is_damaged(), &mut self.role) else { return };
         let response = response.map_err(|error| match error {
             ErrorCode::FencedLeaderEpoch => OffsetsError::FencedLeaderEpoch,
             _ => OffsetsError::Other,
@@ -326,9 +335,10 @@ impl Replica {
         }
     }
 
-    fn truncate(&mut self, to: i64, host: &impl Host) {
+    /// Truncates the log of a replica that does not lead, with its checkpoints. Returns whether records were removed.
+    pub(crate) fn truncate_with_checkpoints(&mut self, to: i64, host: &impl Host) -> Result<bool, Error> {
         let is_copied = self.may_have_copied_tail();
-        let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return };
+        let Some(log) = &mut self.log else { return Ok(false) };
         let end = log.log_end();
         let new_end = if log.is_remote(to) { log.log_start() } else { to };
         self.log_start.lowered(new_end);
@@ -340,6 +350,13 @@ impl Replica {
             .and_then(|()| log.truncate_to(to, host.wall_ms()))
             .and_then(|changed| self.truncation.finish(log, to, host).map(|()| changed));
         self.truncation.is_unfinished |= done.is_err() && log.log_end() != end;
+        done
+    }
+
+    fn truncate(&mut self, to: i64, host: &impl Host) {
+        let (Some(end), Role::Follows(_)) = (self.log.as_ref().map(Log::log_end), &self.role) else { return };
+        let done = self.truncate_with_checkpoints(to, host);
+        let (Some(log), Role::Follows(follower)) = (&self.log, &mut self.role) else { return };
         match done {
             Ok(changed) => {
                 let now = follower_ends(log);

@@ -63,7 +63,7 @@ impl Opening<'_> {
     /// # Errors
     /// As [`Opening::open`].
     pub fn open_tiered(&self) -> Result<Opened, Error> {
-        self.open_log(false)
+        self.open_log(false, None)
     }
 
     /// Like [`Opening::open_tiered`], but a log that ends below its recovery point is damaged. That holds if only a
@@ -73,12 +73,7 @@ impl Opening<'_> {
     /// # Errors
     /// As [`Opening::open`]. The caller must keep the checkpoints for the next attempt.
     pub fn open_whole(&self) -> Result<Opened, Error> {
-        match self.open_log(true) {
-            Err(Error::Corrupt { .. }) if mutant::is("damaged-log-opened-as-new") => {
-                Opening { found: Some(Checkpoints::default()), ..self.clone() }.open_log(true)
-            }
-            opened => opened,
-        }
+        self.open_log(true, None)
     }
 
     /// Like [`Opening::open_whole`], but a log of a tiered `topic` is also damaged if it has lost the producer state of its
@@ -88,6 +83,26 @@ impl Opening<'_> {
     /// # Errors
     /// As [`Opening::open_whole`].
     pub fn open_for(&self, topic: &TopicRules) -> Result<Opened, Error> {
+        self.check_remote_producers(topic)?;
+        self.open_whole()
+    }
+
+    /// Like [`Opening::open_for`], but a log with damaged or missing segments opens with [holes](Log::holes), if the other files
+    /// show which offsets they had. The caller must then [repair](crate::Replica::next_repair_step) the replica.
+    ///
+    /// # Errors
+    /// As [`Opening::open_whole`].
+    pub fn open_repairable(&self, topic: &TopicRules) -> Result<Opened, Error> {
+        self.check_remote_producers(topic)?;
+        match self.open_log(true, Some(topic)) {
+            Err(Error::Corrupt { .. }) if mutant::is("damaged-log-opened-as-new") => {
+                Opening { found: Some(Checkpoints::default()), ..self.clone() }.open_whole()
+            }
+            opened => opened,
+        }
+    }
+
+    fn check_remote_producers(&self, topic: &TopicRules) -> Result<(), Error> {
         if let Some(found) = self.found.filter(|_| topic.remote.enabled) {
             let (dir, partition) = (self.dir, &self.partition);
             match Log::check_remote_producers(dir, partition, found.log_start.unwrap_or(0)) {
@@ -102,7 +117,7 @@ impl Opening<'_> {
                 checked => checked?,
             }
         }
-        self.open_whole()
+        Ok(())
     }
 
     fn options(&self) -> OpenOptions {
@@ -117,7 +132,8 @@ impl Opening<'_> {
         }
     }
 
-    fn open_log(&self, must_be_whole: bool) -> Result<Opened, Error> {
+    /// With `repairable`, the topic's configuration, the log may have holes.
+    fn open_log(&self, must_be_whole: bool, repairable: Option<&TopicRules>) -> Result<Opened, Error> {
         let Opening { dir, partition, .. } = self;
         let (found, mut options) = (self.found.unwrap_or_default(), self.options());
         // The cleaner's checkpoint stays when `cleanup.policy` changes. The gaps of Apache Kafka's compaction are no lost
@@ -129,9 +145,14 @@ impl Opening<'_> {
         }
         let (mut log, mut report) = if self.found.is_none() {
             (Log::create(dir, partition, Some(self.topic_id), &options)?, LoadReport::default())
+        } else if let Some(topic) = repairable {
+            Log::open_repairable(dir, partition, &options, self.closed, topic.remote.enabled)?
         } else {
             Log::open_tiered(dir, partition, &options, self.closed)?
         };
+        if repairable.is_some() {
+            log.keep_inventory();
+        }
         match log.topic_id() {
             Some(topic_id) if topic_id != self.topic_id => return Ok(Opened::OfAnother { topic_id }),
             _ => {}
@@ -156,7 +177,7 @@ impl Opening<'_> {
             log.set_topic_id(self.topic_id)?;
         }
         // A crash can bring back deleted records without their epochs, and no divergence would be found among them.
-        if !log.is_tiered() {
+        if !log.is_tiered() && !log.is_damaged() {
             log.restore_leader_epochs()
                 .or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }

@@ -88,6 +88,14 @@ impl Replica {
         }
     }
 
+    /// Makes the log a partial copy after it has lost records that may have been committed. Their tombstones may have expired.
+    pub(crate) fn copy_again(&mut self) {
+        self.copy_source = None;
+        if let Some(log) = self.log.as_mut().filter(|log| log.config().compact) {
+            log.set_partial_copy(true);
+        }
+    }
+
     /// Ends a partial copy if the replica leads or can be elected.
     pub(crate) fn complete_copy(&mut self, host: &impl Host) {
         let is_partial = self.log.as_ref().is_some_and(Log::is_partial_copy);

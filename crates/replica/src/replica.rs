@@ -10,12 +10,14 @@ use ottla_replication::{Follower, Leader};
 use crate::adoption::TierHold;
 use crate::copied_tail::CopiedTail;
 use crate::effects::{Effects, NotifiedOffsets};
+use crate::fetch_watch::FetchWatch;
 use crate::flush::SegmentFlush;
 use crate::follow::Truncation;
 use crate::host::Host;
 use crate::import::ImportProgress;
 use crate::log_start::LogStartCheckpoint;
 use crate::partial_copy::CopySource;
+use crate::repair::RepairState;
 use crate::role::Role;
 use crate::storage::log_config;
 
@@ -39,6 +41,8 @@ pub struct Replica {
     pub(crate) copied_tail: CopiedTail,
     pub(crate) truncation: Truncation,
     pub(crate) copy_source: Option<CopySource>,
+    pub(crate) fetch_watch: FetchWatch,
+    pub(crate) repair: Option<Box<RepairState>>,
     /// Whether this process has created the log after the partition's first leader epoch, and has not fetched into it yet.
     pub(crate) may_have_lost_log: bool,
     /// Whether this leader has yet to check that its log ends with a batch.
@@ -64,6 +68,8 @@ impl Replica {
             is_last_epoch_unchecked: log.has_remote_records(),
             may_have_lost_log: log.was_created(),
             copy_source: None,
+            fetch_watch: FetchWatch::default(),
+            repair: None,
             log: Some(log),
             role,
             tier_hold: TierHold::None,
@@ -140,8 +146,21 @@ impl Replica {
     ///
     /// # Errors
     /// UNKNOWN_TOPIC_OR_PARTITION if the replica is closed, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH for
-    /// an older or newer epoch, and otherwise NOT_LEADER_OR_FOLLOWER.
+    /// an older or newer epoch, and otherwise NOT_LEADER_OR_FOLLOWER. KAFKA_STORAGE_ERROR if the leader cannot serve before its repair.
     pub fn check_leader(&self, current_leader_epoch: i32) -> Result<(), ErrorCode> {
+        self.check_epoch(current_leader_epoch)?;
+        if !matches!(self.role, Role::Leads(_)) || self.tier_hold() == TierHold::All {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if self.log.as_ref().is_some_and(Log::is_state_incomplete) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        Ok(())
+    }
+
+    /// Checks that the replica is open and in the requester's leader epoch.
+    #[inline]
+    pub(crate) fn check_epoch(&self, current_leader_epoch: i32) -> Result<(), ErrorCode> {
         if self.log.is_none() {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
@@ -150,9 +169,6 @@ impl Replica {
         }
         if current_leader_epoch > self.leader_epoch {
             return Err(ErrorCode::UnknownLeaderEpoch);
-        }
-        if !matches!(self.role, Role::Leads(_)) || self.tier_hold() == TierHold::All {
-            return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(())
     }

@@ -22,6 +22,7 @@ mod divergence;
 pub mod follower;
 mod invariants;
 pub mod leader;
+pub mod repair;
 
 pub use brokers::{Broker, BrokerEpoch, BrokerId, Brokers, PartitionEpoch, UNKNOWN_BROKER_EPOCH};
 pub use divergence::{Ends, EpochEnd, compare_ends};

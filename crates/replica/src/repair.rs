@@ -1,0 +1,463 @@
+//! The repair of a damaged replica from the others, step by step.
+//!
+//! A damaged follower does not fetch, and its broker withdraws it from the ISR and the leadership. A damaged leader that no other
+//! replica can replace serves the batches around its holes. In every role, the replica fetches the batches of its holes from any
+//! replica that has them. [`Round`] decides from which, and what happens if none has.
+//!
+//! As with compaction, the steps that need the replica are short, and the long ones need only its files.
+
+use std::ops::Range;
+use std::path::PathBuf;
+
+use ottla_log::{CheckedSegment, Error, Log, Offered, ReadUpTo, Rewrite, RewriteStep, Slice};
+use ottla_protocol::ErrorCode;
+use ottla_records::mutant;
+use ottla_replication::follower::Fetch;
+use ottla_replication::repair::{Decision, Round, Shortage, Situation};
+use ottla_replication::{BrokerId, EpochEnd};
+use ottla_tiering::RemoteLog;
+use tracing::warn;
+
+use crate::fetch::FetchRead;
+use crate::role::Role;
+use crate::{Fetched, Host, Replica, TierHold};
+
+/// The next step of a [`Repairing`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+// Exhaustive: a caller that ignored a new case would leave the replica damaged.
+pub enum RepairStep {
+    /// Call [`Repairing::work`], without the replica's lock.
+    Work,
+    /// Send this request to `source`, which passes it to [`Replica::read_for_repair`]. Then call [`Repairing::fetched`].
+    Fetch {
+        /// Another replica.
+        source: BrokerId,
+        /// The request.
+        fetch: Fetch,
+    },
+    /// Call again after a pause: no replica has provided the batch at `offset`.
+    Wait {
+        /// The first offset that is needed.
+        offset: i64,
+        /// The replicas that may have it. If there are none, only [`Replica::accept_loss`] ends the repair.
+        unavailable: Vec<BrokerId>,
+    },
+    /// Call again after a pause: the replica [must resign](Replica::must_resign) first.
+    Resign,
+    /// The replica is whole or closed.
+    Done,
+}
+
+/// What a replica remembers about its repair.
+#[derive(Debug, Default)]
+pub(crate) struct RepairState {
+    must_resign: bool,
+    /// The offsets that an operator has given up.
+    accepted: Vec<Range<i64>>,
+}
+
+/// One repair of one replica. It can be dropped between steps, and then starts again.
+#[derive(Debug, Default)]
+pub struct Repairing {
+    rewrite: Option<Rewrite>,
+    /// The result of the rewrite's last step.
+    progress: Option<RewriteStep>,
+    round: Round,
+    /// The replica that has provided the last batches.
+    source: Option<BrokerId>,
+    /// The replica whose gaps are copied, although the log is not compacted.
+    gap_source: Option<BrokerId>,
+    is_compacted: bool,
+    /// Whether the log's compaction differs from that of a source, so that all batches must be replaced.
+    needs_whole: bool,
+    /// Whether the damaged file has changed again since its holes were found.
+    needs_examination: bool,
+    /// Whether this rewrite has skipped a hole.
+    has_skipped: bool,
+    /// A decision that waits for the replica to resign, and the offset that it is for.
+    pending: Option<(Decision, i64)>,
+    fetched_bytes: u64,
+    kept_files: Vec<PathBuf>,
+}
+
+impl Repairing {
+    /// Returns the size of all responses so far.
+    #[must_use]
+    pub fn fetched_bytes(&self) -> u64 {
+        self.fetched_bytes
+    }
+
+    /// Returns the damaged files that were kept, because some of their offsets have no batch now.
+    #[must_use]
+    pub fn kept_files(&self) -> &[PathBuf] {
+        &self.kept_files
+    }
+
+    /// Copies valid batches to the new file, or syncs it. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// The disk failed or is full. The next step starts the file again.
+    pub fn work(&mut self) -> Result<(), Error> {
+        let stepped = self.rewrite.as_mut().map(Rewrite::step).transpose();
+        self.needs_examination =
+            stepped.as_ref().is_err_and(|it| it.is_not_found() || matches!(it, Error::Corrupt { .. }));
+        self.progress = stepped.inspect_err(|_| self.restart())?;
+        Ok(())
+    }
+
+    /// Takes the response to [`RepairStep::Fetch`], and writes its batches. Pass any error for a request that got no response.
+    ///
+    /// # Errors
+    /// As [`Repairing::work`].
+    pub fn fetched(
+        &mut self,
+        source: BrokerId,
+        response: Result<Fetched<'_>, ErrorCode>,
+    ) -> Result<(), Error> {
+        let (Some(rewrite), Some(RewriteStep::Needs(offset))) = (&mut self.rewrite, self.progress) else {
+            return Ok(());
+        };
+        let shortage = match response {
+            Err(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => Shortage::Damaged,
+            Err(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => Shortage::NotLocal,
+            Ok(Fetched { log_start, .. }) if log_start > offset => Shortage::Deleted(log_start),
+            Ok(Fetched { diverging: Some(_), .. }) => Shortage::NeverHad,
+            // Apache Kafka and earlier releases serve this request only up to their high watermark.
+            Err(_) | Ok(Fetched { records: [], .. }) => Shortage::Unavailable,
+            Ok(Fetched { records, .. }) => {
+                self.fetched_bytes += records.len() as u64;
+                if rewrite.is_whole() && self.source.is_some_and(|first| first != source) {
+                    self.restart();
+                    self.source = Some(source);
+                    return Ok(());
+                }
+                match rewrite.offer(records, self.is_compacted || self.gap_source == Some(source)) {
+                    Ok(Offered::Taken) => {
+                        (self.round, self.progress, self.source) = (Round::default(), None, Some(source));
+                        return Ok(());
+                    }
+                    Ok(Offered::Invalid) => Shortage::Damaged,
+                    // Compaction has removed the batch that would show whether the source ever had this one.
+                    Ok(Offered::Diverging) if self.is_compacted && starts_after(records, offset) => {
+                        Shortage::NotLocal
+                    }
+                    Ok(Offered::Diverging) => Shortage::NeverHad,
+                    Ok(Offered::AfterGap) => Shortage::Gap,
+                    Err(error) => {
+                        self.restart();
+                        return Err(error);
+                    }
+                }
+            }
+        };
+        self.round.record(source, shortage);
+        Ok(())
+    }
+
+    fn widen(&mut self) {
+        self.needs_whole = true;
+        self.restart();
+    }
+
+    fn restart(&mut self) {
+        (self.rewrite, self.progress, self.round) = (None, None, Round::default());
+        (self.source, self.gap_source, self.has_skipped) = (None, None, false);
+    }
+}
+
+fn starts_after(batches: &[u8], offset: i64) -> bool {
+    ottla_records::batch::peek(batches).is_ok_and(|first| first.base_offset > offset)
+}
+
+impl Replica {
+    /// Returns whether the log needs a [repair](Replica::next_repair_step). Check it whenever you call [`Replica::take_effects`].
+    #[inline]
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.log.as_ref().is_some_and(Log::is_damaged)
+    }
+
+    /// Returns whether the replica must give up its leadership even if no other replica can take it. Requests that wait for
+    /// records which it is about to discard then fail, and the next leader epoch shows followers where the log has changed.
+    #[must_use]
+    pub fn must_resign(&self) -> bool {
+        self.repair.as_ref().is_some_and(|state| state.must_resign)
+    }
+
+    /// Gives up the records at these offsets, as far as no replica that responds has them. This lasts until the repair ends.
+    pub fn accept_loss(&mut self, offsets: Vec<Range<i64>>) {
+        if self.is_damaged() {
+            self.repair.get_or_insert_default().accepted = offsets;
+        }
+    }
+
+    fn is_loss_accepted(&self, offset: i64) -> bool {
+        self.repair.iter().flat_map(|state| &state.accepted).any(|offsets| offsets.contains(&offset))
+    }
+
+    /// Takes the result of [`Log::begin_check`], and [examines](Log::examine_segment) the segment if it has a new problem. Returns
+    /// whether it did.
+    ///
+    /// # Errors
+    /// The disk failed or is full.
+    pub fn segment_checked(&mut self, checked: &CheckedSegment, host: &impl Host) -> Result<bool, Error> {
+        let is_new = checked.problem.is_some() && !checked.was_damaged;
+        let Some(log) = self.log.as_mut().filter(|log| is_new && log.is_still_checked(checked)) else {
+            return Ok(false);
+        };
+        let examined = log.examine_segment(checked.base, host.wall_ms());
+        self.resume(host);
+        examined.map(|()| true)
+    }
+
+    /// Lets the role go on after the log has changed under it. A follower may have stopped at the damage.
+    fn resume(&mut self, host: &impl Host) {
+        self.effects.wakes = true;
+        self.commit_flushed(host);
+        if let Some((leader, epoch)) = self.follower().map(|it| (it.leader(), it.leader_epoch())) {
+            self.role = Role::Idle;
+            self.follow(leader, epoch, self.config.clone(), host);
+        }
+    }
+
+    /// Deletes the local segments up to the last damaged one, as far as they are in tiered storage. Returns their number.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn drop_uploaded_damage(&mut self, remote: &RemoteLog, now_ms: i64) -> Result<usize, Error> {
+        let Some(log) = &self.log else { return Ok(0) };
+        let Some(last) = log.holes().map(|(_, hole)| hole.offsets.start).last() else { return Ok(0) };
+        let count = log.segments().take_while(|(base, _)| *base <= last).count();
+        self.delete_uploaded(count, remote, now_ms)
+    }
+
+    /// Serves another replica's [`RepairStep::Fetch`]. Every role does, up to the log end offset, and it does not count as a
+    /// follower's progress. A result without batches has a higher log start offset, or a diverging epoch if the log ends earlier.
+    ///
+    /// # Errors
+    /// The replica is closed or in another leader epoch, the batch is in tiered storage, or KAFKA_STORAGE_ERROR for damage.
+    pub fn read_for_repair(&self, fetch: &Fetch, max_bytes: usize) -> Result<FetchRead, ErrorCode> {
+        self.check_epoch(fetch.leader_epoch)?;
+        let log = self.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        if self.tier_hold() != TierHold::None {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if log.is_remote(fetch.offset) {
+            return Err(ErrorCode::OffsetMovedToTieredStorage);
+        }
+        let mut slice = Slice::empty();
+        if (log.log_start()..log.log_end()).contains(&fetch.offset) {
+            let read = log.read(fetch.offset, max_bytes, true, ReadUpTo::LogEnd);
+            slice = read.map_err(|_| ErrorCode::KafkaStorageError)?.slice;
+            // If this copy is damaged too, only the requester would notice.
+            log.suspect_range(fetch.offset, slice.len() as u32);
+        }
+        // The batches after such a gap may follow a lost tail.
+        let is_unverified = log.unverified_gap().is_some_and(|gap| gap <= fetch.offset);
+        let has_ended = fetch.offset >= log.log_start() && (slice.is_empty() || is_unverified);
+        let end =
+            EpochEnd { epoch: log.latest_epoch().unwrap_or(0), end_offset: log.log_end().min(fetch.offset) };
+        Ok(FetchRead {
+            high_watermark: log.high_watermark(),
+            last_stable_offset: log.last_stable_offset(),
+            log_start_offset: log.log_start(),
+            slice: Some(slice).filter(|_| !has_ended),
+            aborted: Vec::new(),
+            diverging: has_ended.then_some(end),
+            owes_watermark: false,
+            behind: !has_ended,
+            joining: false,
+            is_cut_short: false,
+        })
+    }
+
+    /// Returns the next step of the repair. `replicas` are those in the metadata.
+    ///
+    /// # Errors
+    /// The disk failed or is full. Call it again after a pause.
+    pub fn next_repair_step(
+        &mut self,
+        repair: &mut Repairing,
+        replicas: &[BrokerId],
+        host: &impl Host,
+    ) -> Result<RepairStep, Error> {
+        let others: Vec<BrokerId> = replicas.iter().copied().filter(|id| *id != host.id()).collect();
+        while self.is_damaged() {
+            if let Some(step) =
+                self.advance_repair(repair, &others, host).inspect_err(|_| repair.restart())?
+            {
+                return Ok(step);
+            }
+        }
+        repair.restart();
+        self.repair = None;
+        self.forget_replayed_producers();
+        self.resume(host);
+        if self.leader().is_some() {
+            // The last batches may be given up.
+            self.is_end_unchecked = true;
+            self.repair_log_end(host);
+        }
+        Ok(RepairStep::Done)
+    }
+
+    /// Does what needs the replica. Returns `None` if there is more of that.
+    fn advance_repair(
+        &mut self,
+        repair: &mut Repairing,
+        others: &[BrokerId],
+        host: &impl Host,
+    ) -> Result<Option<RepairStep>, Error> {
+        let is_accepted = self.repair.as_ref().is_some_and(|state| !state.accepted.is_empty());
+        if let Some((decision, offset)) = repair.pending {
+            return self.apply_decision(repair, decision, offset, host);
+        }
+        let Some(log) = &mut self.log else { return Ok(None) };
+        repair.is_compacted = log.config().compact || log.first_dirty() > log.local_log_start();
+        let must_match = repair.is_compacted && !is_accepted && !mutant::is("repair-mixes-compactions");
+        let Some(rewrite) = &mut repair.rewrite else {
+            if std::mem::take(&mut repair.needs_examination) {
+                log.examine_damaged_segments(host.wall_ms())?;
+            }
+            // Without a source, the valid batches would be copied for nothing.
+            let first =
+                log.holes().next().map(|(_, it)| it.offsets.start.max(log.log_start())..it.offsets.end);
+            if let Some(first) = first.filter(|it| !it.is_empty() && others.is_empty() && !is_accepted) {
+                return Ok(Some(RepairStep::Wait { offset: first.start, unavailable: Vec::new() }));
+            }
+            repair.rewrite = log.begin_rewrite();
+            match repair.rewrite {
+                None => log.complete_state(host.wall_ms())?,
+                Some(_) if repair.needs_whole && must_match => {
+                    repair.rewrite = Some(log.begin_whole_rewrite(host.wall_ms())?)
+                }
+                Some(_) => {}
+            }
+            return Ok(None);
+        };
+        let may_mix = must_match && !rewrite.is_whole() && !others.is_empty();
+        match repair.progress {
+            _ if !log.has_segments_of(rewrite) || (is_accepted && rewrite.is_whole()) => repair.restart(),
+            None | Some(RewriteStep::Continue) => return Ok(Some(RepairStep::Work)),
+            // Each replica compacts at its own pace. Only the same size shows that the source has the batches that were lost.
+            Some(RewriteStep::Needs(_)) if may_mix && !rewrite.knows_former_size() => repair.widen(),
+            Some(RewriteStep::Done) if may_mix && repair.source.is_some() && !rewrite.has_former_size() => {
+                repair.widen()
+            }
+            Some(RewriteStep::Needs(offset)) => return self.find_source(repair, offset, others, host),
+            Some(RewriteStep::Done) => {
+                if rewrite.is_whole() {
+                    host.lower_checkpoints(i64::MAX, 0)?;
+                }
+                let has_loss =
+                    repair.has_skipped || (rewrite.has_gaps() && (is_accepted || !repair.is_compacted));
+                repair.kept_files.extend(log.finish_rewrite(rewrite, has_loss, host.wall_ms())?);
+                repair.needs_whole = false;
+                repair.restart();
+            }
+        }
+        Ok(None)
+    }
+
+    fn find_source(
+        &mut self,
+        repair: &mut Repairing,
+        offset: i64,
+        others: &[BrokerId],
+        host: &impl Host,
+    ) -> Result<Option<RepairStep>, Error> {
+        let (Some(log), Some(rewrite)) = (&self.log, &mut repair.rewrite) else { return Ok(None) };
+        let (log_start, high_watermark) = (log.log_start(), log.high_watermark());
+        // No replica compacts uncommitted batches, so those that the source lacks can stay.
+        let has_source_ended =
+            repair.source.is_some_and(|it| repair.round.of(it) == Some(Shortage::NeverHad));
+        if rewrite.is_whole()
+            && has_source_ended
+            && offset >= high_watermark.max(log.first_dirty())
+            && log.keep_batches_from(rewrite, offset)?
+        {
+            repair.progress = None;
+            return Ok(None);
+        }
+        let situation = Situation {
+            offset,
+            high_watermark,
+            others,
+            leader: self.follower().map(|follower| follower.leader()),
+            is_unelectable: host.is_electable(self.leader_epoch) == Some(false),
+            min_insync_replicas: self.config.min_insync_replicas.max(1) as usize,
+        };
+        let decision = match repair.source.filter(|last| repair.round.of(*last).is_none()) {
+            Some(last) => Decision::Fetch(last),
+            None => repair.round.decide(&situation),
+        };
+        let is_accepted = self.is_loss_accepted(offset);
+        let source = match decision {
+            Decision::Fetch(source) => source,
+            Decision::TakeGaps(source) => *repair.gap_source.insert(source),
+            Decision::Truncate | Decision::RaiseStart(_) if !is_accepted => {
+                repair.restart();
+                repair.pending = Some((decision, offset));
+                return Ok(None);
+            }
+            _ => {
+                let unavailable = std::mem::take(&mut repair.round).with(Shortage::Unavailable).collect();
+                if is_accepted {
+                    rewrite.skip_hole();
+                    (repair.progress, repair.has_skipped) = (None, true);
+                    return Ok(None);
+                }
+                rewrite.close_files();
+                return Ok(Some(RepairStep::Wait { offset, unavailable }));
+            }
+        };
+        let fetch =
+            Fetch { leader_epoch: self.leader_epoch, offset, last_epoch: None, log_start, high_watermark };
+        Ok(Some(RepairStep::Fetch { source, fetch: fetch.comparison(offset) }))
+    }
+
+    /// Truncates the log at `offset`, or raises its start.
+    fn apply_decision(
+        &mut self,
+        repair: &mut Repairing,
+        decision: Decision,
+        offset: i64,
+        host: &impl Host,
+    ) -> Result<Option<RepairStep>, Error> {
+        let (is_leader, is_accepted) = (self.leader().is_some(), self.is_loss_accepted(offset));
+        let is_unelectable = host.is_electable(self.leader_epoch) == Some(false);
+        let Some(log) = &mut self.log else { return Ok(None) };
+        let (end, high_watermark) = (log.log_end(), log.high_watermark());
+        let state = self.repair.get_or_insert_default();
+        state.must_resign = is_leader
+            && !is_accepted
+            && match decision {
+                Decision::RaiseStart(start) => start > high_watermark,
+                _ => offset >= high_watermark,
+            };
+        if state.must_resign {
+            return Ok(Some(RepairStep::Resign));
+        }
+        repair.pending = None;
+        match decision {
+            Decision::RaiseStart(start) if !is_leader || start <= high_watermark => {
+                log.follow_log_start(start);
+                self.log_start.want(log.log_start());
+                self.log_start_moved(host);
+            }
+            // A follower may have fetched the record since it was asked, and this leader may have committed it.
+            Decision::Truncate if !is_leader && (is_unelectable || offset >= high_watermark) => {
+                warn!(
+                    "[UnifiedLog partition={self:?}] truncating from {end} to the damaged offset {offset}: the later records were \
+                     not committed, or will be fetched again from the leader"
+                );
+                if is_unelectable {
+                    self.copy_again();
+                }
+                self.truncate_with_checkpoints(offset, host)?;
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+}
