@@ -21,6 +21,7 @@ mod handle;
 mod listener;
 mod metadata_log;
 mod metrics;
+mod refetch;
 mod replica;
 pub mod snapshots;
 pub mod state_file;

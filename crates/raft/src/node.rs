@@ -38,6 +38,8 @@ pub struct Node {
     pub(crate) stopping: Option<Millis>,
     /// The expiry of the lease granted to a leader; see [`Self::promise`].
     pub(crate) promised_until: Millis,
+    /// See [`Self::new_abstaining`].
+    pub(crate) is_abstaining: bool,
     stopped: bool,
     wake_at: Millis,
 }
@@ -46,6 +48,32 @@ impl Node {
     /// Creates a node from its restored state. Poll its effects right away: a single voter elects itself
     /// here.
     pub fn new(config: Config, restored: Restored, now: Millis, seed: u64) -> Result<Node, RestoreError> {
+        Node::restore(config, restored, now, seed, false)
+    }
+
+    /// Like [`Node::new`], for a node that has lost records or its vote. It neither votes nor starts an election until it has all
+    /// that a leader has committed. Keep creating it this way until [`Node::is_abstaining`] is false and the log is flushed.
+    pub fn new_abstaining(
+        config: Config,
+        restored: Restored,
+        now: Millis,
+        seed: u64,
+    ) -> Result<Node, RestoreError> {
+        Node::restore(config, restored, now, seed, true)
+    }
+
+    /// Returns whether the node still [abstains](Node::new_abstaining).
+    pub fn is_abstaining(&self) -> bool {
+        self.is_abstaining
+    }
+
+    fn restore(
+        config: Config,
+        restored: Restored,
+        now: Millis,
+        seed: u64,
+        is_abstaining: bool,
+    ) -> Result<Node, RestoreError> {
         let Restored { election, log, voters, kraft_versions } = restored;
         if config.directory_id.is_nil() {
             return Err(RestoreError::NoDirectoryId);
@@ -72,6 +100,7 @@ impl Node {
             transitions: 0,
             stopping: None,
             promised_until: Millis::MIN,
+            is_abstaining,
             stopped: false,
             wake_at: NEVER,
             config,

@@ -33,6 +33,7 @@ impl Node {
             self.role = Role::Resigned(Resigned { unacknowledged, successors: Vec::new(), election_at });
         } else if (voted.is_some_and(|voted| voted.covers(&local)) || leader == Some(local.id))
             && self.is_voter()
+            && !self.is_abstaining
         {
             let tally = Tally::new(self.voters(), local.id);
             self.role = Role::Candidate(Candidate { tally, election_at });
@@ -199,6 +200,14 @@ impl Node {
         // restart.
         let leader = self.leader().filter(|leader| *leader != self.config.node_id);
         let voted = self.role.voted(self.key());
+        if self.is_abstaining {
+            let election_at = self.election_deadline(now);
+            return self.enter(
+                self.epoch,
+                Role::Unattached(Unattached { leader, voted, election_at }),
+                false,
+            );
+        }
         let role = Prospective {
             leader,
             leader_endpoints: self.role.leader_endpoints(&self.config.endpoints),

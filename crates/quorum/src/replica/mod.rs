@@ -5,6 +5,7 @@
 
 mod deliver;
 mod error;
+mod open;
 mod origin;
 mod reply;
 
@@ -26,6 +27,7 @@ use crate::batches::{self, Decoded};
 use crate::handle::{BeginSnapshotError, Done, Gather, ProposeError, ReadDone, Stopped};
 use crate::listener::{Listener, ReplyTo, Status, Transport};
 use crate::metadata_log::{LogLimits, MetadataLog};
+use crate::refetch::MetadataFiles;
 use crate::snapshots::{
     Download, PartialFileNames, Retention, SnapshotHeader, SnapshotStore, SnapshotWriter,
 };
@@ -109,6 +111,8 @@ pub struct Replica<L, T> {
     /// The peers that responded with INCONSISTENT_CLUSTER_ID.
     strangers: BTreeSet<i32>,
     origin: OriginCheck,
+    /// Whether the file exists that makes the node abstain after a restart.
+    is_abstaining: bool,
 }
 
 impl<L: Listener, T: Transport> Replica<L, T> {
@@ -117,7 +121,8 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         Self::open_as(config, listener, transport, now, false)
     }
 
-    /// With `checks_origin`, an observer fails if its log belongs to another quorum.
+    /// With `checks_origin`, an observer fails if its log belongs to another quorum, and a damaged log is
+    /// [fetched again](crate::refetch).
     pub(crate) fn open_as(
         config: ReplicaConfig,
         listener: L,
@@ -125,25 +130,13 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         now: Time,
         checks_origin: bool,
     ) -> Result<Self, QuorumError> {
-        let ReplicaConfig { log_dir, clean, raft, limits, retention, seed } = config;
+        let open::Opened { node, log, snapshots } = open::open(&config, now, checks_origin)?;
+        let ReplicaConfig { log_dir, retention, .. } = config;
         let directory = log_dir.path().join(METADATA_DIRECTORY);
-        let disk = log_dir.disk().clone();
-        let mut log = MetadataLog::open(&log_dir, limits, clean, now.wall)?;
-        let mut snapshots = SnapshotStore::recover(disk.clone(), &directory, log.start())?;
-        // A snapshot beyond the log end means that the node stopped between installing it and truncating the
-        // log.
-        if let Some(latest) = snapshots.latest()
-            && (latest.epoch > log.last_epoch() || latest.end_offset > log.end())
-            && latest != SnapshotId::BOOTSTRAP
-        {
-            log.restart_at(latest.end_offset, now.wall)?;
-            snapshots.retire_before(latest, now.wall)?;
-        }
-        let restored = crate::metadata_log::restore(&log, &snapshots, state_file::read(&*disk, &directory)?)?;
-        let node = Node::new(raft, restored, now.monotonic, seed)?;
         let origin =
             if checks_origin && !node.is_voter() { OriginCheck::of(&log) } else { OriginCheck::default() };
         let mut replica = Self {
+            is_abstaining: node.is_abstaining(),
             node,
             log,
             snapshots,
@@ -425,6 +418,12 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.origin.result(&self.directory)?;
         while let Some(effect) = self.node.poll_effect() {
             self.carry_out(now, effect)?;
+        }
+        if self.is_abstaining && !self.node.is_abstaining() {
+            self.log.flush(now.wall)?;
+            MetadataFiles { log_dir: &self.log_dir, path: &self.directory }.end_abstaining()?;
+            self.is_abstaining = false;
+            tracing::info!("the metadata log has caught up with the leader's after its repair");
         }
         if self.delivered < self.committed {
             self.deliver(self.committed)?;

@@ -209,3 +209,35 @@ fn a_linearizable_read_needs_a_majority() {
     (1..=3).for_each(|id| trio.network.cut(id));
     assert!(read(leader).is_err());
 }
+
+#[test]
+fn a_voter_that_has_lost_its_log_elects_nobody_until_it_has_fetched_it_again() {
+    let mut trio = Trio::start();
+    let (leader, _) = trio.commit("a");
+    trio.everybody_has(&["a"]);
+    let (damaged, behind) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    trio.down(behind, false);
+    trio.node(leader).propose(&["b"]);
+    trio.everybody_has(&["a", "b"]);
+    trio.down(damaged, false);
+    trio.down(leader, false);
+    let directory = trio.directory(damaged).join(ottla_quorum::METADATA_DIRECTORY);
+    std::fs::write(directory.join("00000000000000000000.log"), []).expect("the log");
+
+    // These two are a majority without "b". The second start no longer finds damage.
+    trio.up(behind);
+    for _ in 0..2 {
+        trio.up(damaged);
+        for _ in 0..20 {
+            [behind, damaged].iter().for_each(|id| trio.node(*id).handle.peer_refused(leader));
+            std::thread::sleep(std::time::Duration::from_millis(20));
+            assert!(!trio.node(behind).is_active() && !trio.node(damaged).is_active());
+        }
+        trio.down(damaged, false);
+    }
+    trio.up(leader);
+    trio.up(damaged);
+    trio.commit("c");
+    trio.everybody_has(&["a", "b", "c"]);
+    eventually("the voter takes part again", || !directory.join("ottla-abstaining").exists());
+}

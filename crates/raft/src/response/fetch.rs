@@ -63,6 +63,8 @@ impl Node {
     /// a new leader does not know its own yet.
     pub(crate) fn follow_watermark(&mut self, leader_watermark: Offset) {
         let reached = leader_watermark.min(self.log.end());
+        // A leader has a high watermark only once it covers everything that was committed before.
+        self.is_abstaining &= leader_watermark < 0 || reached < leader_watermark;
         if reached >= 0 && self.high_watermark.is_none_or(|known| reached > known) {
             self.set_high_watermark(reached);
         }
