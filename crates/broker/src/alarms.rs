@@ -26,15 +26,18 @@ pub(crate) enum Alarm {
     LostCheckpoint,
     /// The schema registry's topic has lost records that this node has read. The subject is the topic.
     LostSchemas,
+    /// A replica has damaged records. It ends with the repair. The subject is the partition.
+    DamagedLog,
 }
 
 impl Alarm {
-    const ALL: [(Alarm, &str); 5] = [
+    const ALL: [(Alarm, &str); 6] = [
         (Alarm::OfflineLog, "offline_log"),
         (Alarm::StrayLog, "stray_log"),
         (Alarm::InvalidSetting, "invalid_setting"),
         (Alarm::LostCheckpoint, "lost_checkpoint"),
         (Alarm::LostSchemas, "lost_schemas"),
+        (Alarm::DamagedLog, "damaged_log"),
     ];
 }
 

@@ -22,6 +22,7 @@ mod observe;
 mod partition;
 #[cfg_attr(not(feature = "schema-registry"), path = "registry/disabled.rs")]
 mod registry;
+mod repair;
 mod reply;
 mod request;
 mod security;

@@ -244,7 +244,7 @@ impl MoverThread {
                     self.pace.take(bytes, &|| limit(replicas), &should_continue);
                 }
                 (Copied::Cancelled, _) => return Ok(JobOutcome::Cancelled),
-                (Copied::DiskFull, _) => return Ok(JobOutcome::Later),
+                (Copied::DiskFull | Copied::SourceDamaged, _) => return Ok(JobOutcome::Later),
                 (Copied::CaughtUp, Stage::Assign) => {
                     copy.flush(wall_ms())?;
                     // Set the flag first, so that the new directory is not corrected when it appears in the

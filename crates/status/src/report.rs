@@ -41,6 +41,86 @@ pub struct NodeReport {
     pub disks: Vec<NodeDisk>,
     pub offline_dirs: Vec<String>,
     pub stalled_dirs: Vec<String>,
+    /// Null on a controller, and on releases that do not repair replicas.
+    #[serde(default)]
+    pub scrub: Option<ScrubReport>,
+}
+
+/// What a broker has found and repaired since it started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ScrubReport {
+    /// The replicas that are damaged now.
+    pub damaged_replicas: u64,
+    pub damage_found: u64,
+    pub repairs: u64,
+    /// The time since the oldest data was last checked.
+    pub unchecked_age_ms: u64,
+}
+
+/// A request for a [`ReplicaCheck`]. The DescribeConfigs key is that of the report, followed by this as JSON.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CheckRequest {
+    pub topic: String,
+    pub partition: i32,
+    /// An offset of the segment to check, or `None` to describe the replica only.
+    pub offset: Option<i64>,
+    /// The range of the batches that the digest covers.
+    pub digest_start: i64,
+    pub digest_end: i64,
+}
+
+/// The state of one replica, after the check of one of its segments.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplicaCheck {
+    /// The first local offset that no compaction has touched.
+    pub comparable_start: i64,
+    pub high_watermark: i64,
+    pub size_bytes: u64,
+    pub is_damaged: bool,
+    /// The first damaged ranges that are still needed.
+    pub holes: Vec<ReplicaHole>,
+    /// Present while no replica provides the first of them: the brokers that may have it, but do not respond.
+    pub awaited_brokers: Option<Vec<i32>>,
+    /// The base offset of the next segment, if there is one.
+    pub next_offset: Option<i64>,
+    pub checked_bytes: u64,
+    /// The wrapping sum of these is the same for all replicas with the same batches.
+    pub digest: u64,
+    /// The first problem of the segment.
+    pub problem: Option<String>,
+}
+
+impl Report for ReplicaCheck {
+    const KEY: &'static str = "ottla.replica.check";
+}
+
+/// A damaged range of a replica.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplicaHole {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    pub cause: String,
+}
+
+/// The records that an operator gives up. It is set, as JSON, with IncrementalAlterConfigs on the broker's own resource, and is
+/// not stored.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AcceptedLoss {
+    pub topic: String,
+    pub partition: i32,
+    /// The first and last offset of each range.
+    pub offsets: Vec<(i64, i64)>,
+}
+
+impl AcceptedLoss {
+    /// The configuration key.
+    pub const KEY: &'static str = "ottla.replica.accept.loss";
 }
 
 /// A file system with log directories.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_metadata::Image;
+use ottla_metadata::image::directory::LOST;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AssignReplicasToDirsRequest;
 use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
@@ -26,7 +27,7 @@ const BLOCKING_TIMEOUT: Duration = Duration::from_secs(5);
 type Replica = (Uuid, i32);
 
 /// Builds a request for the replicas whose directory differs from the one in the metadata. Returns `None` if
-/// there are none.
+/// there are none. The directory of a damaged replica counts as lost while another replica can take its place.
 pub(super) fn missing(
     manager: &ReplicaManager,
     image: &Image,
@@ -39,7 +40,8 @@ pub(super) fn missing(
     }
     let directory_of = |&(topic, index): &Replica| {
         let partition = manager.partitions().by_id(topic, index)?;
-        Some(manager.dirs()[partition.recorded_dir()].id())
+        let is_withdrawn = partition.is_withdrawn(image.topics.by_id(topic)?.partition(index)?);
+        Some(if is_withdrawn { LOST } else { manager.dirs()[partition.recorded_dir()].id() })
     };
     let recorded = |&(topic, index): &Replica| image.topics.by_id(topic)?.partition(index)?.directory(own);
     let misplaced = replicas.filter_map(|replica| {
@@ -78,7 +80,7 @@ impl ControllerHost {
     /// Reports a replica's directory as lost, so that the controller elects another replica and not this one.
     pub(crate) fn report_lost(&self, image: &Image, replica: Replica) {
         let (own, epoch) = (self.replicas.node_id(), self.replicas.lifecycle().broker_epoch());
-        let lost = std::iter::once((ottla_metadata::image::directory::LOST, replica));
+        let lost = std::iter::once((LOST, replica));
         if let Some(request) =
             request(own, epoch, lost).filter(|_| image.metadata_version().has_directories())
         {
@@ -86,7 +88,8 @@ impl ControllerHost {
         }
     }
 
-    /// Reports the directory of a replica that was opened only after its image had been published.
+    /// Reports the directory of a replica that was opened only after its image had been published, or whose damage has
+    /// changed.
     pub(crate) fn report_directory(&self, image: &Image, replica: Replica) {
         if let Some(request) = missing(&self.replicas, image, std::iter::once(replica)) {
             send_in_background(&self.channel, request);

@@ -45,8 +45,11 @@ fn difference(
     metadata_log: &Path,
     mut configured: Vec<i32>,
 ) -> Result<Option<Lists>, StartError> {
-    let election = state_file::read(disk, metadata_log);
-    let stored = election.map_err(|error| StartError::Quorum(error.to_string()))?;
+    let stored = match state_file::read(disk, metadata_log) {
+        // The quorum decides whether the node can start without the file.
+        Err(state_file::StateFileError::Malformed { .. }) => None,
+        read => read.map_err(|error| StartError::Quorum(error.to_string()))?,
+    };
     let Some(election) = stored else { return Ok(None) };
     let mut stored = election.voters;
     stored.sort_unstable();

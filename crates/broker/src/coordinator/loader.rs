@@ -24,7 +24,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(crate) fn load(&self, loading: &Loading<S>) {
         let Loading { index, partition, context } = loading;
         let started = std::time::Instant::now();
-        match replay(context, &**partition) {
+        let mut offset = 0;
+        match replay(context, &**partition, &mut offset) {
             Ok(records) => {
                 let now = self.clock.now();
                 let mut inner = context.inner.lock();
@@ -53,7 +54,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             Err(_) if context.inner.lock().resigned => {}
             Err(error) => {
                 error!(
-                    "[{}] cannot load {}-{index}: {error}; it is unavailable until the next leader election",
+                    "[{}] cannot load {}-{index}: {error}; it is unavailable until its log is repaired, or until the next leader election",
                     S::NAME,
                     S::TOPIC
                 );
@@ -63,20 +64,24 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 }
                 drop(shards);
                 context.unload(self.clock.now());
+                partition.suspect(offset, LOAD_BYTES);
             }
         }
     }
 }
 
+/// Returns the number of records. `offset` is kept at the last read.
 fn replay<S: CoordinatorShard>(
     context: &CoordinatorContext<S>,
     partition: &dyn CoordinatorLog,
+    offset: &mut i64,
 ) -> Result<usize, String> {
     let mut decompressor = Decompressor::new();
-    let (mut offset, end) = partition.range()?;
+    let (start, end) = partition.range()?;
+    *offset = start;
     let mut records = 0;
-    while offset < end {
-        let bytes = partition.read(offset, LOAD_BYTES)?;
+    while *offset < end {
+        let bytes = partition.read(*offset, LOAD_BYTES)?;
         // A compacted log that was truncated after an unclean election can end in a gap.
         if bytes.is_empty() {
             break;
@@ -85,10 +90,10 @@ fn replay<S: CoordinatorShard>(
         if inner.resigned {
             return Ok(records);
         }
-        let read = inner.driver.read(&mut decompressor, &bytes, offset);
+        let read = inner.driver.read(&mut decompressor, &bytes, *offset);
         let (count, next) = read.map_err(|error| error.to_string())?;
         records += count;
-        offset = next;
+        *offset = next;
     }
     Ok(records)
 }

@@ -31,6 +31,9 @@ pub(crate) trait CoordinatorLog: Send + Sync {
     /// last.
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Vec<u8>, String>;
 
+    /// Has the batches that a read returns checked for damage. If the log is whole afterwards, the shard is loaded again.
+    fn suspect(&self, _offset: i64, _max_bytes: usize) {}
+
     /// Woken when the high watermark moves, and when the partition's leader changes.
     fn waiters(&self) -> &Waiters;
 
@@ -71,6 +74,10 @@ impl CoordinatorLog for Partition {
 
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Vec<u8>, String> {
         self.read_for_load(offset, max_bytes)
+    }
+
+    fn suspect(&self, offset: i64, max_bytes: usize) {
+        self.with_log(|log| log.suspect_range(offset, max_bytes as u32));
     }
 
     fn waiters(&self) -> &Waiters {

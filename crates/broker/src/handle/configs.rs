@@ -9,6 +9,8 @@ mod in_flight;
 mod loggers;
 mod node_report;
 
+pub(super) use node_report::report_entries;
+
 pub(crate) use alter::{alter, alter_incremental};
 pub(crate) use describe::{describe, list_resources};
 

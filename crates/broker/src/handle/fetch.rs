@@ -30,6 +30,9 @@ const PARTITION_BYTES: usize =
 
 pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: FetchRequestView<'_> = call.view()?;
+    if let Some(outcome) = super::repair::fetch(call, &request) {
+        return Ok(outcome);
+    }
     let (version, services) = (call.version(), call.services());
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     call.check_response_size(count, PARTITION_BYTES)?;

@@ -30,6 +30,7 @@ pub(crate) mod producers;
 pub(crate) mod quorum;
 pub(crate) mod raft_rpc;
 pub(crate) mod reassignments;
+mod repair;
 pub(crate) mod sasl;
 pub(crate) mod scram_users;
 pub(crate) mod share;

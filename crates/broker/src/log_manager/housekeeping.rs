@@ -224,6 +224,7 @@ pub(crate) fn abandon_all(replicas: &ReplicaManager) {
 
 /// Releases the directory locks for the next node. Remaining handles only read.
 fn unlock_all(replicas: &ReplicaManager) {
+    replicas.brokers().repairs.clear();
     replicas.dirs().iter().for_each(|dir| dir.log().unlock());
 }
 

@@ -25,9 +25,24 @@ impl Coordinators {
         // Another broker may have led it and delivered records meanwhile, so reload the share partition
         // state.
         self.share.partition_left(local.topic_id, local.index);
+        self.load_shard(partition, leader_epoch);
+    }
+
+    /// Loads the shard of a partition that this node leads, if damage has kept it from loading.
+    pub(crate) fn retry_loading(&self, partition: &Arc<Partition>) {
+        if topic_names::is_internal(partition.topic()) {
+            let (coordinators, own) = (self.clone(), partition.clone());
+            // That queue orders it with elections and resignations.
+            partition.io().changes.run(move || {
+                own.led_epoch().into_iter().for_each(|epoch| coordinators.load_shard(&own, epoch));
+            });
+        }
+    }
+
+    fn load_shard(&self, partition: &Arc<Partition>, leader_epoch: i32) {
         // Create the shard synchronously, so that a later resignation finds it.
-        let (index, journal) = (local.index, partition.clone());
-        match local.topic.as_ref() {
+        let (index, journal) = (partition.index(), partition.clone());
+        match partition.topic() {
             topic_names::OFFSETS => {
                 if let Some(loading) = self.groups.lead(index, journal, leader_epoch) {
                     let groups = self.groups.clone();

@@ -123,12 +123,7 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
             movers: services.movers.clone(),
             controller: services.controller().clone(),
         },
-        coordinators: Coordinators {
-            groups: services.groups.clone(),
-            transactions: services.transactions.clone(),
-            share_coordinator: services.share_coordinator.clone(),
-            share: services.share.clone(),
-        },
+        coordinators: coordinators(services),
         producer_ids: services.producer_ids.clone(),
         fetchers: services.fetchers.clone(),
         cleaners: services.cleaners.clone(),
@@ -136,6 +131,15 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
         quotas: services.quotas.clone(),
         telemetry: services.telemetry.clone(),
         secured: services.secured.clone(),
+    }
+}
+
+fn coordinators(services: &Services) -> Coordinators {
+    Coordinators {
+        groups: services.groups.clone(),
+        transactions: services.transactions.clone(),
+        share_coordinator: services.share_coordinator.clone(),
+        share: services.share.clone(),
     }
 }
 
@@ -180,6 +184,14 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "inter-broker channel", inter_broker.clone().run());
     supervise::spawn(lifecycle, "marker writer", markers.run());
     supervise::spawn(lifecycle, "housekeeping", housekeeping::run(replicas.clone()));
+    let coordinators = coordinators(services);
+    let repairer = crate::repair::Repairer {
+        replicas: replicas.clone(),
+        controller: controller.clone(),
+        inter_broker: inter_broker.clone(),
+        on_whole: Box::new(move |partition| coordinators.retry_loading(partition)),
+    };
+    repairer.start();
     services.cleaners.start(replicas);
     services.start_plugins();
     services.schemas.attach(controller);

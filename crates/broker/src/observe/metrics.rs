@@ -171,6 +171,7 @@ impl Services {
         report_replicas(&held, sink);
         self.cleaners.report(&self.replicas, sink);
         self.replicas.brokers().alarms.report(sink);
+        crate::repair::report_metrics(&self.replicas, sink);
         self.tier.iter().for_each(|tier| tier.report_metrics(sink));
         self.schemas.report_metrics(sink);
         self.mirrors.report_metrics(sink);

@@ -93,6 +93,7 @@ impl Services {
         report.disks = self.volumes.status().iter().map(disk).collect();
         report.offline_dirs = names(self.offline_dirs());
         report.stalled_dirs = names(self.stalled_dirs());
+        report.scrub = status.is_broker.then(|| crate::repair::scrub_report(&self.replicas));
         report
     }
 

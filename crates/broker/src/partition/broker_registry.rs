@@ -24,6 +24,7 @@ use crate::metadata::deletions::RecordedDeletions;
 use crate::partition::controller_contact::ControllerContact;
 use crate::partition::fetch_queue::FetchQueue;
 use crate::partition::log_start::LogStartQueues;
+use crate::partition::repair::Repairs;
 use crate::partition::replication_links::ReplicationLinks;
 use crate::partition::tier::RemoteTier;
 use crate::partition::waits::Waits;
@@ -83,6 +84,7 @@ pub(crate) struct BrokerRegistry {
     producer_order: Mutex<ProducerOrder>,
     tier: OnceLock<Weak<dyn RemoteTier>>,
     pub(crate) alarms: Alarms,
+    pub(crate) repairs: Repairs,
     pub(super) waits: Waits,
     pub(crate) deletions: RecordedDeletions,
     pub(crate) controller_contact: ControllerContact,
@@ -141,6 +143,7 @@ impl BrokerRegistry {
             tier: OnceLock::new(),
             controller_contact: ControllerContact::default(),
             alarms: Alarms::default(),
+            repairs: Repairs::default(),
             waits: Waits::default(),
             deletions: RecordedDeletions::default(),
         })

@@ -23,6 +23,7 @@ mod open;
 mod queued_append;
 mod read;
 mod relocate;
+mod repair;
 mod replica_host;
 mod replica_manager;
 pub(crate) mod replication_links;
@@ -56,6 +57,7 @@ pub(crate) use ottla_replica::{
 };
 pub(crate) use queued_append::QueuedAppend;
 pub(crate) use relocate::{Copied, Relocation};
+pub(crate) use repair::{RepairProgress, Stuck};
 pub(crate) use replica_manager::ReplicaManager;
 pub(crate) use summary::{LeaderMetrics, PartitionMetrics, PendingResignation};
 pub(crate) use table::PartitionTable;
@@ -109,6 +111,8 @@ struct State {
     idle_at: i64,
     /// Whether the partition is in one of the [`log_start::LogStartQueues`].
     is_log_start_queued: bool,
+    /// Whether the replica's repair has a task, or is about to get one.
+    is_repair_queued: bool,
     /// The leader epoch in which fetched records were dropped because the disk was full.
     disk_full_epoch: Option<i32>,
     /// Set when tiering is enabled again after `remote.log.delete.on.disable`.
@@ -217,8 +221,13 @@ impl Partition {
     /// wake-ups.
     fn dispatch_effects(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let (effects, change) = state.replica.take_effects_with_change();
-        if effects.wakes || effects.asks_anew || effects.high_watermark.is_some() {
+        let needs_repair =
+            state.replica.is_damaged() && !std::mem::replace(&mut state.is_repair_queued, true);
+        if effects.wakes || effects.asks_anew || effects.high_watermark.is_some() || needs_repair {
             self.update_summary(&state);
+        }
+        if needs_repair {
+            self.brokers.repairs.push(self.clone());
         }
         if let Some(proposal) = effects.proposal {
             let old_isr_size = state.replica.leader().map_or(proposal.isr.len(), |leader| leader.isr().len());

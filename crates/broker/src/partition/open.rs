@@ -76,7 +76,7 @@ impl Partition {
                     }));
                 }
             }
-            let other = match opening.open_for(&config) {
+            let other = match opening.open_repairable(&config) {
                 Ok(Opened::Log(log, report)) => break (*log, report),
                 Ok(Opened::OfAnother { topic_id: other }) => other,
                 Err(error @ Error::Corrupt { .. }) => {
@@ -130,6 +130,7 @@ impl Partition {
                 flushes: Flushes::default(),
                 idle_at: -1,
                 is_log_start_queued: false,
+                is_repair_queued: false,
                 disk_full_epoch: None,
                 doomed_segments: None,
             }),

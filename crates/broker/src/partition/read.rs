@@ -7,6 +7,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::{FetchRead, Producer, RecordedDeletion, TierHold};
 use ottla_replication::follower::Fetch;
 
+use super::repair::Damage;
 use super::replica_host::ReplicaHost;
 use super::summary::Role;
 use super::tier::RemoteFetch;
@@ -103,7 +104,11 @@ impl Partition {
         let (Role::Leader { epoch, epoch_start }, TierHold::None) = (summary.role, summary.tier_hold) else {
             return None;
         };
-        if is_deposed || ![-1, epoch].contains(&current_epoch) || epoch_start > summary.high_watermark {
+        if is_deposed
+            || summary.damage != Damage::None
+            || ![-1, epoch].contains(&current_epoch)
+            || epoch_start > summary.high_watermark
+        {
             return None;
         }
         let (offset, leader_epoch) = match spec {

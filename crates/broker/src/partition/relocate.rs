@@ -95,6 +95,8 @@ pub(crate) enum Copied {
     CaughtUp,
     /// The destination disk is full.
     DiskFull,
+    /// The current log must be checked or repaired first.
+    SourceDamaged,
     /// The partition was deleted or the move was cancelled.
     Cancelled,
 }
@@ -168,7 +170,7 @@ impl Partition {
         // removed the tombstones and markers of records in the copy. Also, a compaction gap in the copy
         // cannot be told from data lost in a power failure.
         let may_be_stale = copy.size() > 0 && (config.compact || self.ends_with_imported(&copy));
-        if copy.topic_id().is_none() || lacks_producers || may_be_stale {
+        if copy.topic_id().is_none() || lacks_producers || may_be_stale || copy.is_damaged() {
             drop(copy);
             dir.discard_future_log(name);
             self.create_future_log(relocation, dir)?;
@@ -203,6 +205,9 @@ impl Partition {
             if copy.dir().level() >= Level::Refuse {
                 return Ok(Copied::DiskFull);
             }
+            if source.is_damaged() {
+                return Ok(Copied::SourceDamaged);
+            }
             copy.set_tiered(source.is_tiered());
             if lacks_remote_records(source, copy) {
                 let (prefix, start) =
@@ -228,12 +233,26 @@ impl Partition {
                 relocation.record_progress(copy);
                 return Ok(Copied::CaughtUp);
             }
-            let read = source.read(copy.log_end(), max_bytes, true, ReadUpTo::LogEnd)?;
+            let read = match source.read(copy.log_end(), max_bytes, true, ReadUpTo::LogEnd) {
+                // The log has asked for a check of that segment.
+                Err(error) if matches!(error, Error::Corrupt { .. }) || error.is_not_found() => {
+                    return Ok(Copied::SourceDamaged);
+                }
+                read => read?,
+            };
             (read.slice, source.log_start(), producers)
         };
-        let read = slice.to_vec();
-        let bytes =
-            read.map_err(|source| Error::Io { action: "read", path: copy.path().to_owned(), source })?;
+        let offset = copy.log_end();
+        let suspect = || {
+            self.with_log(|source| source.suspect_range(offset, slice.len() as u32));
+            Ok(Copied::SourceDamaged)
+        };
+        let bytes = match slice.to_vec() {
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return suspect(),
+            read => {
+                read.map_err(|source| Error::Io { action: "read", path: copy.path().to_owned(), source })?
+            }
+        };
         // The log start offset may fall inside the first batch.
         let first =
             Entry::parse(&bytes).ok().and_then(|entry| entry.as_batch().map(|batch| batch.base_offset));
@@ -241,7 +260,10 @@ impl Partition {
             copy.truncate_fully(first, wall_ms())?;
         }
         producers.map_or(Ok(()), |producers| copy.inherit_producers(producers, wall_ms()))?;
-        let appended = copy.append_as_follower(wall_ms(), i32::MAX, &bytes)?;
+        let appended = match copy.append_as_follower(wall_ms(), i32::MAX, &bytes) {
+            Err(AppendError::Corrupt { .. }) => return suspect(),
+            appended => appended?,
+        };
         copy.set_high_watermark(copy.log_end());
         copy.follow_log_start(start);
         relocation.record_progress(copy);

@@ -7,6 +7,7 @@ use ottla_log::Log;
 use ottla_replica::{FetchRead, Replica, TierHold};
 use ottla_replication::BrokerId;
 
+use super::repair::Damage;
 use super::{Partition, Relocation, State};
 
 /// A snapshot of a partition's metrics.
@@ -58,6 +59,7 @@ pub(super) struct Summary {
     pub(super) local_start: Option<i64>,
     pub(super) tier_hold: TierHold,
     pub(super) lacks_remote_epochs: bool,
+    pub(super) damage: Damage,
     pub(super) log_end: i64,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
@@ -83,6 +85,7 @@ impl Summary {
         if replica.leader().is_none() {
             self.acknowledged_end = 0;
         }
+        self.damage = Damage::of(replica);
         let Some(log) = replica.log() else { return self.role = Role::Closed };
         self.role = match (replica.leader(), replica.follower()) {
             (Some(leader), _) => {

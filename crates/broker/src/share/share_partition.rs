@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_client::in_flight::Records;
 use ottla_log::Slice;
 use ottla_protocol::ErrorCode;
-use ottla_records::{BatchHeader, HEADER_SIZE};
+use ottla_records::{Batch, BatchHeader, HEADER_SIZE};
 use ottla_replication::follower::Fetch;
 use ottla_share::{
     Acknowledged, AcquireLimits, Acquired, DeadLetters, InFlight, LeaderEffect, LeaderSharePartition,
@@ -208,17 +208,15 @@ impl LedSharePartition {
             read => read?,
         };
         let records = read.slice.unwrap_or_else(Slice::empty);
-        let mut head = [0; HEADER_SIZE];
+        let mut buffer = Vec::new();
         let head = |at| {
-            let read = nonblocking::unless_blocked(records.read_at(at, &mut head))?;
-            let parsed = read.map_err(|error| error.to_string());
-            let parsed = parsed.and_then(|()| BatchHeader::parse(&head).map_err(|error| error.to_string()));
-            parsed.map_err(|why| {
-                let key = &self.key;
+            verified_header(&records, at, &mut buffer)?.map_err(|why| {
+                // The repeated fetch makes the broker check these batches.
                 error!(
-                    "{key}: failed to read the batch header at byte {at} of the read from offset {offset}: {why}"
+                    "{}: failed to read the batch at byte {at} of the read from offset {offset}: {why}",
+                    self.key
                 );
-                RequestError::Failed(ErrorCode::UnknownServerError)
+                RequestError::Failed(ErrorCode::KafkaStorageError)
             })
         };
         let batches = LogBatches::find(records.len(), head, &read.aborted, offset, max_records)?;
@@ -293,5 +291,30 @@ impl LedSharePartition {
 
     pub(super) fn next_deadline(&self) -> Option<i64> {
         self.led.lock().next_deadline()
+    }
+}
+
+/// Returns the header of the batch at `at`, after checking the CRC if the slice has the whole batch. A share consumer rejects the
+/// records of a damaged batch, so its group would never get them, even after the repair.
+fn verified_header(
+    records: &Slice,
+    at: usize,
+    buffer: &mut Vec<u8>,
+) -> Result<Result<BatchHeader, String>, RequestError> {
+    let mut read = |len: usize| {
+        buffer.resize(len, 0);
+        let parsed =
+            nonblocking::unless_blocked(records.read_at(at, buffer))?.map_err(|error| error.to_string());
+        Ok::<_, RequestError>(parsed.and_then(|()| {
+            let header = BatchHeader::parse(buffer).map_err(|error| error.to_string())?;
+            if len == header.size_in_bytes() {
+                Batch::parse(buffer).and_then(|batch| batch.verify()).map_err(|error| error.to_string())?;
+            }
+            Ok(header)
+        }))
+    };
+    match read(HEADER_SIZE)? {
+        Ok(header) if at + header.size_in_bytes() <= records.len() => read(header.size_in_bytes()),
+        incomplete => Ok(incomplete),
     }
 }

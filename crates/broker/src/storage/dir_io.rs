@@ -21,6 +21,8 @@ pub(crate) struct DirIo {
     pub(crate) writes: DiskPool,
     /// Retention, checkpoints and deletion. Each kind has at most one job here.
     pub(crate) maintenance: DiskPool,
+    /// The steps of checks and repairs. Each of those has one job here at most.
+    pub(crate) repairs: DiskPool,
     /// Metadata changes, in order.
     pub(crate) changes: DiskPool,
     /// Early writeback of segments.
@@ -46,6 +48,7 @@ impl Default for DirIo {
             reads: DiskPool::new("disk-read", 1),
             writes: DiskPool::new("disk-write", 1),
             maintenance: DiskPool::new("disk-maintain", MAINTENANCE_THREADS),
+            repairs: DiskPool::new("disk-repair", MAINTENANCE_THREADS),
             changes: DiskPool::new("disk-metadata", 1).ignoring_pause(),
             writeback: DiskPool::new("disk-writeback", 1),
             queued_bytes: AtomicUsize::new(0),
@@ -70,8 +73,8 @@ impl DirIo {
         .map(|(name, pool)| (name, pool.pending()))
     }
 
-    fn pools(&self) -> [&DiskPool; 5] {
-        [&self.changes, &self.reads, &self.writes, &self.maintenance, &self.writeback]
+    fn pools(&self) -> [&DiskPool; 6] {
+        [&self.changes, &self.reads, &self.writes, &self.repairs, &self.maintenance, &self.writeback]
     }
 
     /// Makes the queues fail and pause with this node.

@@ -11,7 +11,7 @@ mod volumes;
 use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use ottla_config::NodeConfig;
@@ -47,6 +47,8 @@ pub(crate) struct Dir {
     id: Uuid,
     cordoned: AtomicBool,
     is_reclaiming: Arc<AtomicBool>,
+    /// See [`Dir::checked_since_ms`].
+    checked_since_ms: AtomicI64,
     /// Whether the last shutdown was clean, so that the logs need no recovery.
     pub(crate) clean: bool,
     /// The broker epoch in the clean shutdown marker, if any.
@@ -110,6 +112,15 @@ impl Dir {
     /// Returns the flag that is set while space is being freed.
     pub(crate) fn is_reclaiming(&self) -> &Arc<AtomicBool> {
         &self.is_reclaiming
+    }
+
+    /// Returns the time after which all segments were written or scrubbed, once the scrubber has started.
+    pub(crate) fn checked_since_ms(&self) -> Option<i64> {
+        Some(self.checked_since_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)
+    }
+
+    pub(crate) fn set_checked_since_ms(&self, ms: i64) {
+        self.checked_since_ms.store(ms, Ordering::Relaxed);
     }
 
     /// Returns whether the disk is too full to accept produce requests.
@@ -510,15 +521,11 @@ fn open_dir(
     let doomed = deleted.chain(spare).map(|p| (p, 0)).collect();
     let partitions = found.into_iter().filter(|p| p.kind == DirKind::Current && p.topic != METADATA);
     let names = partitions.map(|p| (p.topic.into(), p.partition));
-    let (checkpoints, unopened) = CheckpointFiles::read(&log, names).map_err(|error| match error {
-        error @ Error::Corrupt { .. } => Unusable::Failed(format!(
-            "{error}. This file has no records: correct or remove it, and restart the node"
-        )),
-        error => error.into(),
-    })?;
+    let (checkpoints, unopened) = CheckpointFiles::read(&log, names)?;
     let dir = Dir {
         cordoned: AtomicBool::new(cordoned),
         is_reclaiming: Arc::default(),
+        checked_since_ms: AtomicI64::new(0),
         clean: shutdown.is_some(),
         clean_broker_epoch: shutdown.and_then(|s| s.broker_epoch),
         checkpoints: Mutex::new(checkpoints),
@@ -590,6 +597,7 @@ mod tests {
             cordoned: AtomicBool::new(false),
             io: Arc::default(),
             is_reclaiming: Arc::default(),
+            checked_since_ms: AtomicI64::new(0),
             clean,
             clean_broker_epoch: None,
             doomed: Mutex::default(),
@@ -603,14 +611,11 @@ mod tests {
     }
 
     #[test]
-    fn a_corrupt_checkpoint_is_reported_briefly_with_its_remedy() {
+    fn a_corrupt_checkpoint_does_not_fail_its_directory() {
         let temp = tempfile::tempdir().unwrap();
         let open = || open_dir(temp.path(), Uuid::nil(), Default::default(), true, false);
         let file = temp.path().join(CheckpointKind::HighWatermark.file_name());
         std::fs::write(&file, [0; 4096]).unwrap();
-        let Err(Unusable::Failed(why)) = open() else { panic!("the directory must fail") };
-        assert!(why.contains("correct or remove it") && why.len() < 1000, "{why}");
-        std::fs::remove_file(file).unwrap();
         assert!(open().is_ok());
     }
 

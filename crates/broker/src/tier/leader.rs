@@ -147,6 +147,9 @@ impl RemoteLogManager {
             format!("failed to prepare the next upload of {partition:?}: {error}")
         })?;
         self.wait_for_copy_quota(segment.size).await;
+        // Every replica deletes its own copy once this one is uploaded.
+        let verified = partition.verify_segment(segment.start_offset).await;
+        verified.map_err(|why| format!("failed to verify the next upload of {partition:?}: {why}"))?;
         self.check_marker().await?;
         self.upload(segment, UploadSource { partition: partition.clone(), leader_epoch, files })
             .await

@@ -48,7 +48,10 @@ fn records_are_deleted_up_to_an_offset() {
     assert_eq!(delete(&mut client, "t", 0, 3), (0, 3));
     assert_eq!(earliest(&mut client, "t"), 3);
     let checkpoint = std::fs::read_to_string(server.path().join("log-start-offset-checkpoint"));
-    assert_eq!(checkpoint.unwrap(), "0\n1\nt 0 3\n", "it is checkpointed before the response");
+    assert!(
+        checkpoint.unwrap().starts_with("0\n2\nt 0 3\n#checksum "),
+        "it is checkpointed before the response"
+    );
     assert_eq!(delete(&mut client, "t", 0, 1), (0, 3), "deleted already");
     let below = client.call(12, &fetch(&[part("t", 0, 2)])).responses[0].partitions[0].clone();
     assert_eq!(below.error_code, code(ErrorCode::OffsetOutOfRange));

@@ -63,7 +63,7 @@ pub(crate) fn delete_topic(server: &Server) {
 }
 
 #[test]
-fn a_damaged_log_stays_offline_with_its_files_until_it_is_repaired() {
+fn a_damaged_log_serves_the_rest_and_keeps_its_files_until_they_are_restored() {
     for lost in
         [&[][..], &[".kafka_cleanshutdown"], &[".kafka_cleanshutdown", "recovery-point-offset-checkpoint"]]
     {
@@ -74,13 +74,16 @@ fn a_damaged_log_stays_offline_with_its_files_until_it_is_repaired() {
         lost.iter().for_each(|name| fs::remove_file(disk.path(name)).unwrap());
         for _ in 0..2 {
             let server = disk.start("");
-            assert_eq!(record_at(&server, 2), Err(code(ErrorCode::KafkaStorageError)), "{lost:?}");
-            assert!(has_notice(&server, "stays offline with its files"));
+            assert_eq!(record_at(&server, 0), Err(code(ErrorCode::KafkaStorageError)), "{lost:?}");
+            // Without a recovery point, the producer state must be rebuilt from all records.
+            assert_eq!(record_at(&server, 2).is_ok(), lost.len() < 2, "{lost:?}");
+            wait_until("the alarm names the command", || has_notice(&server, "`ottla repair -t t -p 0`"));
         }
+        assert_eq!(fs::read(disk.segment(0, "log")).unwrap(), whole[..30]);
         fs::write(disk.segment(0, "log"), whole).unwrap();
         let server = disk.start("");
         assert_eq!([0, 2].map(|offset| record_at(&server, offset).unwrap()), ["one", "three"]);
-        assert!(!has_notice(&server, "stays offline"));
+        assert!(!has_notice(&server, "damaged"));
     }
 }
 
@@ -89,12 +92,22 @@ fn a_log_without_its_last_segment_does_not_reuse_offsets() {
     let disk = Disk::with_topic();
     fs::remove_file(disk.segment(2, "log")).unwrap();
     let server = disk.start("");
-    assert_eq!(
-        server.client().produce("t", 0, batch(&["four"])).error_code,
-        code(ErrorCode::KafkaStorageError)
-    );
+    assert_eq!(record_at(&server, 2), Err(code(ErrorCode::KafkaStorageError)));
+    assert_eq!(server.client().append("t", 0, batch(&["four"])), 3);
     delete_topic(&server);
     assert!(!disk.path("t-0").exists() && disk.named("", "-stray").is_empty(), "a deletion is a decision");
+}
+
+#[test]
+fn the_scrub_finds_damage_that_no_client_reads() {
+    let disk = Disk::with_topic();
+    let mut bytes = fs::read(disk.segment(1, "log")).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(disk.segment(1, "log"), bytes).unwrap();
+    let server = disk.start("ottla.scrub.interval.ms=50");
+    wait_until("the alarm is raised", || has_notice(&server, "the offsets 1 to 1 of t-0 are damaged"));
+    assert_eq!(record_at(&server, 1), Err(code(ErrorCode::KafkaStorageError)));
+    wait_until("the progress is saved", || disk.path(".ottla-scrub").exists());
 }
 
 #[test]
@@ -179,7 +192,7 @@ fn a_log_that_lost_its_first_segment_or_its_topic_id_is_not_replaced() {
         let disk = Disk::with_topic();
         damage(&disk);
         let server = disk.start("");
-        assert_eq!(record_at(&server, 2), Err(code(ErrorCode::KafkaStorageError)));
+        assert_eq!(record_at(&server, 0), Err(code(ErrorCode::KafkaStorageError)));
         assert!(disk.segment(2, "log").exists());
     }
 }

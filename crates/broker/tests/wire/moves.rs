@@ -173,7 +173,7 @@ fn a_move_that_is_taken_back_or_whose_topic_is_deleted_leaves_nothing() {
 }
 
 #[test]
-fn a_move_that_fails_leaves_nothing() {
+fn a_move_reports_the_damage_of_its_source_and_waits() {
     let disks = Disks::new();
     let (server, homes) = disks.with_topic("", 1);
     let file = disks.log(homes[0], 0).join("00000000000000000000.log");
@@ -181,10 +181,33 @@ fn a_move_that_fails_leaves_nothing() {
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&file, bytes).unwrap();
     disks.send(&server, 0, 1 - homes[0]);
-    until("it is given up", || copies(&server).is_empty());
+    until("the alarm is raised", || {
+        server.node.status().notices.iter().any(|it| it.contains("`ottla repair"))
+    });
+    assert_eq!(copies(&server), [0]);
+    disks.send(&server, 0, homes[0]);
     until("its copy is gone", || disks.named("-future").is_empty() && disks.named("-delete").is_empty());
     assert!(disks.lies_in(homes[0], 0));
     assert_eq!(server.client().append("t", 0, batch(&["two"])), 1);
+}
+
+#[test]
+fn a_copy_that_has_lost_a_segment_starts_again() {
+    let disks = Disks::new();
+    let server = disks.start("");
+    server.topic("t", 1, &[("internal.segment.bytes", "100")]);
+    (0..4).for_each(|_| _ = server.client().append("t", 0, batch(&["one"])));
+    drop(server);
+    // A closed log of this release, as a move leaves it when the node stops.
+    let future = disks.future();
+    copy_dir(&disks.log(0, 0), &future);
+    fs::remove_file(future.join("00000000000000000001.log")).unwrap();
+    let server = disks.start("");
+    until("it has moved", || disks.lies_in(1, 0));
+    for offset in 0..4 {
+        assert!(disks.log(1, 0).join(format!("{offset:020}.log")).metadata().unwrap().len() > 0, "{offset}");
+    }
+    assert_eq!(values(&server, 0), ["one"]);
 }
 
 #[test]

@@ -1,13 +1,16 @@
 //! What a member of a share group gets with one fetch.
 
+use std::os::unix::fs::FileExt as _;
+
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use ottla_protocol::messages::{DeleteAclsRequest, ShareFetchRequest};
+use ottla_records::Compression;
 use uuid::Uuid;
 
 use crate::authentication::allow_bob_to_read;
 use crate::dead_letters::{Member, NODE, joined, set};
-use crate::support::{Server, batch, wait_until};
+use crate::support::{Server, batch, large, wait_until};
 
 #[test]
 fn max_bytes_0_returns_nothing_and_1_returns_a_batch() {
@@ -17,6 +20,18 @@ fn max_bytes_0_returns_nothing_and_1_returns_a_batch() {
     server.client().append("t", 0, batch(&["second", "third"]));
     assert_eq!(member.fetch_up_to(0), []);
     assert_eq!(member.fetch_up_to(1), [(1, 2, 1)]);
+}
+
+#[test]
+fn a_damaged_batch_is_never_delivered() {
+    let (server, mut member) = joined(NODE, &[], &["first"]);
+    assert_eq!(member.get(), [(0, 0, 1)]);
+    // The most recent batches are served from memory.
+    (0..100).for_each(|_| _ = server.client().append("t", 0, large(20_000, Compression::None)));
+    let segment =
+        std::fs::File::options().write(true).open(server.path().join("t-0/00000000000000000000.log"));
+    segment.unwrap().write_all_at(b"damage", 1_000).unwrap();
+    assert_eq!(member.fetch_up_to(1 << 20), []);
 }
 
 #[test]

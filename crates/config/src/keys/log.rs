@@ -146,6 +146,10 @@ keys! {
         "Not in Kafka. The highest replication factor that a new topic or a reassignment may set.";
     Int internal "ottla.policy.replication.factor.min" = null, AtLeast(1.0), Low, ReadOnly, Served,
         "Not in Kafka. The lowest replication factor that a new topic or a reassignment may set.";
+    Long internal "ottla.scrub.interval.ms" = "604800000", AtLeast(-1.0), Low, ClusterWide, Served,
+        "Not in Kafka. Each broker reads and checks all its segments once in this time, so that damage is repaired while the other replicas are whole. -1 or 0 turns that off.";
+    Long internal "ottla.scrub.max.bytes.per.second" = "33554432", AtLeast(1024.0), Low, ClusterWide, Served,
+        "Not in Kafka. The highest rate of that check in each log directory. It is usually lower: enough to finish in half of the interval.";
     Long internal "ottla.topics.max.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Served,
         "Not in Kafka. Limit in bytes on the total size of a node's topics. Above it, the oldest segments across all topics with time or size retention are deleted. -1 means no limit.";
     Int internal "producer.id.expiration.check.interval.ms" = "600000", AtLeast(1.0), Low, ReadOnly, Served,

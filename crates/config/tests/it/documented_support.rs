@@ -12,7 +12,7 @@ use crate::keys_doc;
 ///
 /// Before adding one, check that the value is read from the current configuration on each use, or is passed on by
 /// `reconfigure_broker` in the broker's metadata publisher.
-const RELOADED: [&str; 32] = [
+const RELOADED: [&str; 33] = [
     "cordoned.log.dirs",
     "errors.deadletterqueue.",
     "follower.fetch.last.tiered.offset.enable",
@@ -29,6 +29,7 @@ const RELOADED: [&str; 32] = [
     "num.replica.fetchers",
     "ottla.balancer.",
     "ottla.disk.",
+    "ottla.scrub.",
     "ottla.slow.request.ms",
     "ottla.topics.max.bytes",
     "remote.fetch.max.wait.ms",

@@ -91,11 +91,17 @@ pub(super) fn produce(
 /// The session epoch of a sessionless fetch. A fetch session keeps its partitions even after an ACL is
 /// revoked, so only replicas with CLUSTER_ACTION may have one.
 const NO_SESSION: i32 = -1;
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 pub(super) fn fetch(context: RequestContext<'_>, access: &Access) -> Result<AuthorizationResult, GuardError> {
     let request = FetchRequestView::view_front(context.body, context.version)?;
     let is_replica = request.replica_id.max(request.replica_state.replica_id) >= 0;
     if is_replica && access.authorize(Operation::ClusterAction, Resource::Cluster) {
+        return Ok(AuthorizationResult::Allowed);
+    }
+    // A broker that repairs its replica has the ID of a debugging tool.
+    let is_repair = request.replica_id.min(request.replica_state.replica_id) == DEBUGGING_REPLICA_ID;
+    if is_repair && access.authorize_silently(Operation::ClusterAction, Resource::Cluster) {
         return Ok(AuthorizationResult::Allowed);
     }
     if request.session_epoch > 0 {

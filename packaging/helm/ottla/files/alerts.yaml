@@ -162,6 +162,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} alarms of kind {{ $labels.kind }}, and keeps their data."
           runbook_url: docs/guides/troubleshooting.md#a-node-raises-a-data-alarm
+      - alert: OttlaScrubBehind
+        expr: ottla_scrub_unchecked_age_seconds > 2 * (ottla_scrub_interval_seconds > 0)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has data that was not checked for two scrub intervals."
+          runbook_url: docs/guides/troubleshooting.md#the-scrub-is-behind
       - alert: OttlaCompactionFailing
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         for: 15m

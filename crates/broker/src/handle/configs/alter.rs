@@ -19,6 +19,7 @@ use ottla_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
+use ottla_status::report::AcceptedLoss;
 use tracing::warn;
 
 use super::super::own_controller::Decider;
@@ -196,6 +197,19 @@ fn validate(call: &Call<'_>, wanted: &[ResourceChange], validate_only: bool) -> 
             _ => None,
         };
         return wanted.iter().map(loggers).collect();
+    }
+    if let [ResourceChange { kind, name, values: Values::Change(changes) }] = wanted
+        && let [(key, _, Some(value))] = &changes[..]
+        && key == AcceptedLoss::KEY
+        && *kind == Resource::Broker.wire()
+    {
+        let loss = serde_json::from_str(value).map_err(|error| error.to_string());
+        let accepted = loss.and_then(|loss| match *name == node_id.to_string() {
+            false => Err(format!("{key} must be sent to broker {name}")),
+            true if validate_only => Ok(()),
+            true => crate::repair::accept_loss(&services.replicas, &loss, &call.context.principal_text()),
+        });
+        return vec![Some(accepted.map_err(invalid))];
     }
     let image = services.metadata.image();
     validate_as_broker(node_id, wanted, validate_only, |name, values| {

@@ -35,6 +35,9 @@ const INVALID_REQUEST: &str = "This most likely occurs because of a request bein
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeConfigsRequest = call.owned()?;
     call.check_results(request.resources.len())?;
+    if let Some(outcome) = crate::handle::repair::check(call, &request) {
+        return Ok(outcome);
+    }
     // A broker has hundreds of keys, and all are described before the requested ones are selected.
     let of_brokers = request.resources.iter().filter(|it| {
         matches!(Resource::of_wire(it.resource_type), Some(Resource::Broker | Resource::BrokerLogger))

@@ -56,26 +56,27 @@ pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigs
     let is_visible = |topic: &str| {
         access.as_ref().is_none_or(|it| it.authorize_silently(Operation::Describe, Resource::Topic(topic)))
     };
-    let report = match part {
-        Part::Status => json(&services.status_report()),
-        Part::History => json(&services.history_report()),
-        Part::Connections => json(&services.connections_report()),
-        Part::Topics => json(&services.topics_report(is_visible)),
-        Part::Tier => json(&services.tier.as_ref().map(|tier| tier.status_report(is_visible))),
-    };
+    match part {
+        Part::Status => report_entries(&services.status_report()),
+        Part::History => report_entries(&services.history_report()),
+        Part::Connections => report_entries(&services.connections_report()),
+        Part::Topics => report_entries(&services.topics_report(is_visible)),
+        Part::Tier => report_entries(&services.tier.as_ref().map(|tier| tier.status_report(is_visible))),
+    }
+}
+
+/// Encodes a report as the entries of a response.
+pub(crate) fn report_entries<R: Report>(report: &R) -> Vec<DescribeConfigsResourceResult> {
+    let json = serde_json::to_string(report).expect("a report has no maps, so it is always valid JSON");
     let entry = |value: &str| DescribeConfigsResourceResult {
-        name: part.key().to_owned(),
+        name: R::KEY.to_owned(),
         value: Some(value.to_owned()),
         read_only: true,
         config_source: Source::Default.wire(),
         documentation: None,
         ..Default::default()
     };
-    chunks(&report).map(entry).collect()
-}
-
-fn json(report: &impl Report) -> String {
-    serde_json::to_string(report).expect("a report has no maps, so it is always valid JSON")
+    chunks(&json).map(entry).collect()
 }
 
 fn chunks(mut text: &str) -> impl Iterator<Item = &str> {

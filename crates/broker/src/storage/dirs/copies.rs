@@ -91,11 +91,12 @@ impl Dir {
         made.inspect_err(|_| self.discard_future_log(name))
     }
 
-    /// Opens a future log, recovering it fully unless it was closed cleanly.
+    /// Opens a future log, recovering it fully unless it was closed cleanly. It may be [damaged](Log::is_damaged).
     pub(crate) fn open_future_log(&self, name: &PartitionDir, config: Arc<LogConfig>) -> Result<Log, Error> {
         self.wait_for_departures();
         let was_closed = self.copies.lock().unclosed.insert(name.clone());
-        Ok(Log::open_tiered(&self.log, name, &OpenOptions::new(config, wall_ms(), was_closed), None)?.0)
+        let options = OpenOptions::new(config, wall_ms(), was_closed);
+        Ok(Log::open_repairable(&self.log, name, &options, None, true)?.0)
     }
 
     /// Closes a future log so that the move resumes after a restart.

@@ -29,7 +29,7 @@ impl Dir {
             Ok(missing) => {
                 for path in missing.iter().map(|kind| self.path().join(kind.file_name())) {
                     let message = format!(
-                        "{} was missing or empty; its offsets are derived from the logs, so repeat any recent DeleteRecords request; restarting the node ends this alarm",
+                        "{} was missing or unreadable; its offsets are derived from the logs, so repeat any recent DeleteRecords request; restarting the node ends this alarm",
                         path.display()
                     );
                     alarms.raise(Alarm::LostCheckpoint, path.display(), message);
