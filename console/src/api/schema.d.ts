@@ -4386,6 +4386,7 @@ export interface components {
             version: string | null;
             /** Format: uint64 */
             uptime_ms: number | null;
+            scrub: components["schemas"]["ScrubReport"] | null;
             /** @description The reasons why it is not ready, and its warnings. */
             notices: string[];
             /** @description The reason why a request for the version failed. Apache Kafka nodes do not report theirs. */
@@ -4924,6 +4925,23 @@ export interface components {
              */
             all: number;
             users: components["schemas"]["ScramUser"][];
+        };
+        /** @description What a broker has found and repaired since it started. */
+        ScrubReport: {
+            /**
+             * Format: uint64
+             * @description The replicas that are damaged now.
+             */
+            damaged_replicas: number;
+            /** Format: uint64 */
+            damage_found: number;
+            /** Format: uint64 */
+            repairs: number;
+            /**
+             * Format: uint64
+             * @description The time since the oldest data was last checked.
+             */
+            unchecked_age_ms: number;
         };
         /** @description How this node is secured. Any client can learn the same from the Kafka protocol. */
         SecurityStatus: {

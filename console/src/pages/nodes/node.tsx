@@ -16,6 +16,13 @@ function Summary({ node }: { node: NodeRow }) {
     <Stats>
       <Stat label={t.version} value={node.version ?? DASH} />
       <Stat label={t.uptime} value={formatDuration(node.uptime_ms)} />
+      {node.scrub && (
+        <>
+          <Stat label={t.damageFound} value={formatCount(node.scrub.damage_found)} />
+          <Stat label={t.repairs} value={formatCount(node.scrub.repairs)} />
+          <Stat label={t.uncheckedAge} value={formatDuration(node.scrub.unchecked_age_ms)} />
+        </>
+      )}
       {node.replicas != null && (
         <>
           <Stat label={t.leaders} value={formatCount(node.leaders)} />

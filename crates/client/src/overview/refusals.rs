@@ -1,4 +1,4 @@
-//! Finds the live brokers that have a listener which admits no client.
+//! Finds the live brokers that have a listener which admits no client, or damaged replicas.
 
 use std::io::ErrorKind::{BrokenPipe, ConnectionReset, PermissionDenied, UnexpectedEof};
 
@@ -15,7 +15,7 @@ const BROKER: i8 = 4;
 /// The key of a node's status report. Apache Kafka returns nothing for it.
 const REPORT: &str = "ottla.report.status";
 
-/// Returns one message for each such listener. Unresponsive brokers are skipped.
+/// Returns one message for each such problem. Unresponsive brokers are skipped.
 pub(super) async fn fetch(cluster: &Cluster, brokers: &[Broker]) -> Vec<String> {
     let mut tasks = TaskSet::default();
     for broker in brokers.iter().filter(|broker| !broker.fenced) {
@@ -45,7 +45,10 @@ async fn of(cluster: &Cluster, id: i32) -> Vec<String> {
     let entries = response.results.into_iter().flat_map(|result| result.configs);
     let text: String = entries.filter(|entry| entry.name == REPORT).filter_map(|entry| entry.value).collect();
     let report: Value = serde_json::from_str(&text).unwrap_or_default();
-    report["refusals"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+    let refusals = report["refusals"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    // A damaged replica that leads leaves no trace in the metadata.
+    let damaged = report["scrub"]["damaged_replicas"].as_u64().filter(|count| *count > 0);
+    refusals.map(str::to_owned).chain(damaged.map(|count| format!("damaged replicas: {count}"))).collect()
 }
 
 /// Describes a failure to connect, if the broker ended the TLS or SASL handshake. An address that this machine cannot reach

@@ -16,7 +16,7 @@ pub struct Survey {
     pub view: View,
     /// The log directories of the brokers that responded.
     pub disks: Vec<Disk>,
-    /// A message for each listener of a live broker that refuses connections.
+    /// A message for each listener of a live broker that refuses connections, and for its damaged replicas.
     refusals: Vec<String>,
 }
 

@@ -7,6 +7,7 @@
 mod backup;
 mod cat;
 pub mod config;
+mod damage;
 mod debug;
 mod doctor;
 mod group;
@@ -40,6 +41,7 @@ use crate::Tool;
 pub fn find(name: &str) -> Option<Tool> {
     let tool: Tool = match name {
         "backup" => |args| run("backup", args, backup::backup),
+        "check" => |args| run("check", args, damage::check),
         "completion" => |args| run("completion", args, handbook::completion),
         "config" => |args| run("config", args, config::run),
         "consume" => |args| run("consume", args, cat::consume),
@@ -52,6 +54,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "node" => |args| run("node", args, node::run),
         "produce" => |args| run("produce", args, cat::produce),
         "rebalance" => |args| run("rebalance", args, rebalance::run),
+        "repair" => |args| run("repair", args, damage::repair),
         "restore" => |args| run("restore", args, backup::restore),
         "schema" => |args| run("schema", args, schema::run),
         "status" => |args| run("status", args, status::status),

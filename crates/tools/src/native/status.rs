@@ -13,6 +13,7 @@ use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
 use ottla_records::clock::now_ms;
+use ottla_status::report::ScrubReport;
 
 use super::{Output, OutputFormat, base_properties, block_on, notices, unreachable};
 use crate::json_output::json;
@@ -51,6 +52,9 @@ pub(super) struct HealthArguments {
     output: Output,
 }
 
+/// What each broker that scrubs has found, by broker ID.
+type Scrubs = std::collections::BTreeMap<i32, ScrubReport>;
+
 /// Reports a hung cluster sooner than the one-minute timeout of Kafka's tools.
 const REQUEST_TIMEOUT_MS: u64 = 5_000;
 /// Shorter than the request timeout, so that a server that accepts the connection but never responds is
@@ -80,28 +84,38 @@ async fn survey(bootstrap: &str) -> Result<Survey, ClusterError> {
 
 /// Like [`survey`], but also fetches node-local warnings, such as a disk that is filling up or a log that
 /// cannot be compacted, and the backups and mirrors.
-async fn survey_with_notices(bootstrap: &str) -> Result<(Survey, Vec<String>, Recovery), ClusterError> {
+async fn survey_with_notices(
+    bootstrap: &str,
+) -> Result<(Survey, Vec<String>, Scrubs, Recovery), ClusterError> {
     let cluster = connect(bootstrap).await?;
     let survey = async {
         let view = Survey::fetch(&cluster).await?;
-        let notices = notices::of_all(&cluster, &view.problems()).await;
-        Ok::<_, ClusterError>((view, notices))
+        let problems = view.problems();
+        let scrub = |cluster, id, _| async move { notices::report(&cluster, id).await.ok()??.scrub };
+        let (notices, scrubs) =
+            tokio::join!(notices::of_all(&cluster, &problems), notices::of_each(&cluster, scrub));
+        let scrubs = scrubs.into_iter().filter_map(|(id, scrub)| Some((id, scrub?))).collect();
+        Ok::<_, ClusterError>((view, notices, scrubs))
     };
     let admin = Admin::new(&cluster);
     let (survey, recovery) = tokio::join!(survey, admin.describe_recovery(RECOVERY_TIMEOUT));
     cluster.close();
-    survey.map(|(view, notices)| (view, notices, recovery))
+    survey.map(|(view, notices, scrubs)| (view, notices, scrubs, recovery))
 }
 
 pub(super) fn status(arguments: Arguments) -> ExitCode {
     block_on(async {
         loop {
             let code = match survey_with_notices(&arguments.bootstrap).await {
-                Ok((view, notices, Recovery { backups, mirrors, .. })) => {
+                Ok((view, notices, scrubs, Recovery { backups, mirrors, .. })) => {
                     let copies = Copies::of(backups.as_deref().ok(), mirrors.as_deref().ok(), now_ms());
                     let shown = match arguments.output.form() {
-                        OutputFormat::Text => text(&view, &notices, now_ms()) + &copies.text(),
-                        OutputFormat::Json => json(&StatusJson::of(&view, &notices, copies)) + "\n",
+                        OutputFormat::Text => {
+                            text(&view, &notices, now_ms()) + &scrub_text(&scrubs) + &copies.text()
+                        }
+                        OutputFormat::Json => {
+                            json(&StatusJson::of(&view, &notices, copies).with_scrubs(&scrubs)) + "\n"
+                        }
                     };
                     if arguments.watch.is_some() && arguments.output.form() == OutputFormat::Text {
                         stdio::clear_screen();
@@ -216,6 +230,21 @@ fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
         let _ = writeln!(out, "  none yet: ottla topic create orders");
     }
     out
+}
+
+/// Sums up the damage that the brokers have found since they started.
+fn scrub_text(scrubs: &Scrubs) -> String {
+    let Some(age_ms) = scrubs.values().map(|scrub| scrub.unchecked_age_ms).max() else {
+        return String::new();
+    };
+    let age = match age_ms / 60_000 {
+        minutes @ ..120 => format!("{minutes} min"),
+        minutes @ ..2_880 => format!("{} h", minutes / 60),
+        minutes => format!("{} days", minutes / 1_440),
+    };
+    let sum = |count: fn(&ScrubReport) -> u64| scrubs.values().map(count).sum::<u64>();
+    let (found, repaired) = (sum(|it| it.damage_found), sum(|it| it.repairs));
+    format!("damage: {found} found, {repaired} repaired; oldest unchecked data: {age}\n")
 }
 
 fn ago(at_ms: i64, now_ms: i64) -> String {

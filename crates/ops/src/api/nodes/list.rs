@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
     ApiVersionsRequest, DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
     MetadataResponse,
 };
-use ottla_status::report::NodeReport;
+use ottla_status::report::{NodeReport, ScrubReport};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -68,6 +68,7 @@ struct NodeRow {
     /// The Ottla release.
     version: Option<String>,
     uptime_ms: Option<u64>,
+    scrub: Option<ScrubReport>,
     /// The reasons why it is not ready, and its warnings.
     notices: Vec<String>,
     /// The reason why a request for the version failed. Apache Kafka nodes do not report theirs.
@@ -317,6 +318,7 @@ impl NodeRow {
                     self.state = NodeRowState::Up;
                 }
                 (self.version, self.uptime_ms) = (Some(report.version), Some(report.uptime_ms));
+                self.scrub = report.scrub;
                 self.notices = [report.obstacles, report.notices].concat();
             }
             Err(missing) => self.missing_report = Some(missing),

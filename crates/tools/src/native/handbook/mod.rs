@@ -25,8 +25,9 @@ use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 19] = [
+pub(crate) const OWN: [&str; 21] = [
     "backup",
+    "check",
     "completion",
     "config",
     "consume",
@@ -40,6 +41,7 @@ pub(crate) const OWN: [&str; 19] = [
     "node",
     "produce",
     "rebalance",
+    "repair",
     "restore",
     "schema",
     "status",

@@ -45,6 +45,7 @@ struct Broker<'a> {
     leads: usize,
     replicas: usize,
     behind: usize,
+    scrub: Option<ottla_status::report::ScrubReport>,
 }
 
 #[derive(Serialize)]
@@ -92,6 +93,7 @@ impl<'a> StatusJson<'a> {
             leads: broker.leads,
             replicas: broker.replicas,
             behind: broker.behind,
+            scrub: None,
         });
         let disks = view.disks.iter().map(|disk| Disk {
             broker: disk.broker,
@@ -118,6 +120,11 @@ impl<'a> StatusJson<'a> {
             troubles: troubles.collect(),
             copies,
         }
+    }
+
+    pub(super) fn with_scrubs(mut self, scrubs: &super::Scrubs) -> StatusJson<'a> {
+        self.brokers.iter_mut().for_each(|broker| broker.scrub = scrubs.get(&broker.id).copied());
+        self
     }
 }
 
