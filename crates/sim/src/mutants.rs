@@ -204,6 +204,12 @@ pub const MUTANTS: &[Mutant] = &[
         "replica: a log that fails to open is opened again without its checkpoints",
         2000,
     ),
+    in_compaction("segments-not-listed", "log: a missing segment is taken for retention or compaction", 2000),
+    in_compaction(
+        "repair-mixes-compactions",
+        "replica: a repair mixes logs that were compacted differently",
+        2000,
+    ),
     in_cluster(
         "checkpoint-outlives-truncation",
         "replica: the checkpoint still covers truncated records",

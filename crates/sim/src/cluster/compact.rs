@@ -81,6 +81,7 @@ impl World {
         }
         let key = under.key;
         let Some(partition) = process.partitions.get(&key) else { return };
+        let is_sound = partition.is_sound();
         // A compaction sees only the tombstones that exist when it starts.
         let deletions = under.deletions.take();
         let deletions = deletions.unwrap_or_else(|| self.rules.compaction_begins(partition, under.since_ms));
@@ -93,7 +94,7 @@ impl World {
         let done = process.dir.check().and_then(|()| {
             turn.map_err(|error| error.to_string()).or_else(|why| {
                 // A read failed, so the log is unchanged.
-                let reason = self.nodes[node].has_reason_to_stop();
+                let reason = self.nodes[node].has_reason_to_stop() || !is_sound;
                 assert!(reason, "invariant 40 broken: node {} cannot compact -{}: {why}", node + 1, key.1);
                 Ok(CleaningStep::Stopped)
             })

@@ -210,11 +210,10 @@ impl Coordinator {
     }
 
     /// Replays a chunk of the log and returns the next offset to read.
-    pub fn read(&mut self, bytes: &[u8], at: i64) -> i64 {
+    pub fn read(&mut self, bytes: &[u8], at: i64) -> Result<i64, String> {
         let decompressor = &mut Decompressor::new();
         with!(self, driver => driver.read(decompressor, bytes, at).map_err(|error| error.to_string()))
-            .expect("invariant 34 broken: a coordinator cannot read its log")
-            .1
+            .map(|(_, next)| next)
     }
 
     /// Handles a request from the client `name`. `fresh` is the randomness for a new member id.

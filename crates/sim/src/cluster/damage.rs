@@ -1,4 +1,4 @@
-//! Faults that lose or damage one file of a stopped broker, and what the broker and its operator do about them.
+//! Faults that lose or damage one state file of a stopped broker, and what the broker and its operator do about them.
 //!
 //! The metadata log's directory is spared: a voter that forgets its vote or its log is outside Raft's model.
 
@@ -7,11 +7,12 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 
 use ottla_controller::{DamagedLog, LocalBroker};
-use ottla_log::fs::{Disk, OpenMode, SimDisk};
-use ottla_log::{CheckpointKind, DirOptions, LogDir, OpenOptions, PartitionDir};
+use ottla_log::fs::{Disk, DiskFile, OpenMode, SimDisk};
+use ottla_log::{CheckpointKind, DirKind, DirOptions, LogDir, OpenOptions, PartitionDir};
 use ottla_metadata::image::directory::LOST;
 use ottla_protocol::messages::AssignReplicasToDirsRequest;
 use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use uuid::Uuid;
 
 use super::node::{DIRECTORY, is_ours};
 use super::rpc::{Key, NodeRequest, Party, Purpose};
@@ -52,8 +53,11 @@ fn list(disk: &SimDisk, dir: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn try_read(disk: &SimDisk, path: &Path) -> std::io::Result<Vec<u8>> {
-    let file = disk.open(path, OpenMode::Read)?;
+pub fn try_read(disk: &dyn Disk, path: &Path) -> std::io::Result<Vec<u8>> {
+    read_whole(&*disk.open(path, OpenMode::Read)?)
+}
+
+pub fn read_whole(file: &dyn DiskFile) -> std::io::Result<Vec<u8>> {
     let mut bytes = vec![0; file.len()? as usize];
     file.read_at(&mut bytes, 0)?;
     Ok(bytes)
@@ -147,48 +151,6 @@ impl World {
         self.nodes[node].damage = Some(Damage { path, original });
     }
 
-    /// Changes the last byte of a segment below the recovery point, and removes its offset index so that the next start reads it.
-    pub(super) fn damage_segment(&mut self, node: usize) {
-        let Some(node) = self.stopped_broker(node) else { return };
-        let disk = self.nodes[node].disk.clone();
-        let dir = log_dir(&disk);
-        let mut old = Vec::new();
-        for entry in dir.read_checkpoint(CheckpointKind::RecoveryPoint).unwrap_or_default() {
-            let path = dir.path().join(format!("{}-{}", entry.topic, entry.partition));
-            let files =
-                if disk.stat(&path).is_ok_and(|it| it.is_some()) { list(&disk, &path) } else { Vec::new() };
-            let segments: Vec<&PathBuf> =
-                files.iter().filter(|it| it.extension() == Some("log".as_ref())).collect();
-            let durable = path.join(format!("{:020}.log", entry.offset));
-            old.extend(segments.windows(2).filter(|pair| *pair[1] <= durable).map(|pair| pair[0].clone()));
-        }
-        let Some(path) = old.get(self.random.index(old.len())).cloned() else { return };
-        let original = read(&disk, &path);
-        let Some((last, rest)) = original.split_last() else { return };
-        write(&disk, &path, Some(&[rest, &[!last]].concat()));
-        // After an interrupted compaction, the index may not have its final name yet.
-        for index in ["index", "index.swap"].map(|extension| path.with_extension(extension)) {
-            if disk.stat(&index).is_ok_and(|it| it.is_some()) {
-                write(&disk, &index, None);
-            }
-        }
-        self.note(format_args!("{} has {} damaged", node + 1, path.display()));
-        self.nodes[node].damage = Some(Damage { path, original });
-    }
-
-    /// Removes the damaged checkpoint file that kept a node from starting, as its operator would. Returns whether there is one.
-    pub(super) fn remove_unreadable_file(&mut self, node: usize, error: &anyhow::Error) -> bool {
-        let host = &mut self.nodes[node];
-        let Some(ottla_log::Error::Corrupt { path, .. }) = error.downcast_ref() else { return false };
-        let is_injected =
-            host.damage.as_ref().is_some_and(|it| it.path == *path && it.is_in(Path::new(DIRECTORY)));
-        if is_injected && host.has_power() {
-            host.clear_disk_faults();
-            write(&host.disk, path, None);
-        }
-        is_injected
-    }
-
     /// Stops a broker that has offline logs without a recovery point, and declares all its recovery points to be 0.
     fn reset_lost_recovery_points(&mut self, node: usize) -> bool {
         let (kind, process) = (CheckpointKind::RecoveryPoint, self.nodes[node].process.as_ref());
@@ -198,6 +160,14 @@ impl World {
             write(&self.nodes[node].disk, &Path::new(DIRECTORY).join(kind.file_name()), Some(b"0\n0\n"));
         }
         is_lost
+    }
+
+    /// Moves a leader's log away, as its operator could. It has lost its recovery point and then records that no replica has.
+    pub(super) fn give_up_log(&mut self, node: usize, name: &PartitionDir) {
+        self.note(format_args!("{} has {name} moved away", node + 1));
+        self.down(node);
+        let stray = name.with_kind(DirKind::Stray(Uuid::from_u128(self.random.bits().into())));
+        log_dir(&self.nodes[node].disk).rename_partition(name, &stray).expect("SIM: the disk works");
     }
 
     /// Reports the damaged logs that an election counts on. Once the faults have ended, the operator restores a file if

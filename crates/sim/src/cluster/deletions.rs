@@ -43,6 +43,7 @@ impl World {
         for key in self.keys_on(node) {
             let wall_ms = self.nodes[node].time(self.now).wall;
             let Some(partition) = self.nodes[node].partition(key) else { return };
+            let is_sound = partition.is_sound();
             self.rules.retention_due(partition, wall_ms, &self.plan);
             let deleted = self.with(node, key, |partition, host| {
                 let segments = partition.replica.apply_retention(None, wall_ms, host)?;
@@ -53,7 +54,7 @@ impl World {
                 Some(Ok((1.., start))) => {
                     self.note(format_args!("{} applies retention: -{} starts at {start}", node + 1, key.1));
                 }
-                Some(Err(error)) => self.failed(node, &error.to_string()),
+                Some(Err(error)) if is_sound => self.failed(node, &error.to_string()),
                 _ => {}
             }
         }

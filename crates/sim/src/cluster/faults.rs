@@ -24,6 +24,9 @@ impl World {
         let node = self.random.index(self.nodes.len());
         let other = self.random.index(self.nodes.len());
         let up = self.nodes[node].process.is_some();
+        if self.would_lose_other_copy(kind, node) {
+            return;
+        }
         self.note(format_args!("fault: {kind:?} {} {}", node + 1, other + 1));
         match kind {
             FaultKind::Kill if up => self.down(node),
@@ -163,6 +166,9 @@ impl World {
 
     /// Makes one of a node's next disk calls fail, if the plan has such faults.
     pub(super) fn interrupt_disk_work(&mut self, node: usize) {
+        if self.would_lose_other_copy(FaultKind::PowerCutInCall, node) {
+            return;
+        }
         if self.plan.faults.contains(&FaultKind::PowerCutInCall) {
             self.inject_disk_fault(node, DiskFault::PowerCut);
         } else if self.plan.faults.contains(&FaultKind::DiskError) {

@@ -163,11 +163,13 @@ impl World {
             let key = (local.topic_id, local.index);
             if !process.partitions.contains_key(&key) {
                 let faults = (damage.as_ref(), lost_epochs.contains_key(&key));
+                let original = self.segment_damage.as_ref().and_then(|it| it.original_on(node, key));
                 match open_or_replace(process, id, faults, &local, &self.plan, time) {
                     Ok(None) => continue,
-                    Ok(Some(partition)) => {
+                    Ok(Some(mut partition)) => {
                         lost_epochs.remove(&key);
-                        if let Some(before) = unflushed.remove(&key) {
+                        partition.original = original;
+                        if let Some(before) = unflushed.remove(&key).filter(|_| partition.is_sound()) {
                             let log = partition.log();
                             before
                                 .are_whole_in(log, damage.as_ref().and_then(|it| it.boundary_in(log.path())));
@@ -329,7 +331,9 @@ fn open(
     };
     // A broker that has caught up with the quorum knows that the topic is tiered.
     let topic = plan.tiered_config().unwrap_or_else(|| config.clone());
-    let Opened::Log(log, _) = opening.open_for(&topic)? else { panic!("SIM: topic names are never reused") };
+    let Opened::Log(log, _) = opening.open_repairable(&topic)? else {
+        panic!("SIM: topic names are never reused")
+    };
     process.checkpoints.borrow_mut().opened(&checkpointed, &log, &local.topic, local.index)?;
     process.unopened.take(&local.topic, local.index);
     if is_held {

@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use ottla_controller::LocalBroker;
 use ottla_log::CheckpointKind;
+use ottla_metadata::image::directory::LOST;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AssignReplicasToDirsRequest;
 use ottla_protocol::messages::assign_replicas_to_dirs_request as dirs;
-use ottla_replica::{Fetched, FollowerRequest, Replica, alter_partition, altered_partitions};
+use ottla_replica::{FollowerRequest, Replica, alter_partition, altered_partitions};
 use ottla_replication::leader::{self, AlterIsrError};
 
-use super::partition::{BACKOFF_MS, ReplicaHost};
-use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose};
+use super::partition::{BACKOFF_MS, Partition, ReplicaHost};
+use super::rpc::{Fetched, Key, NodeRequest, NodeResponse, Party, Purpose};
 use super::world::World;
 
 /// The request timeout.
-const REQUEST_TIMEOUT_MS: i64 = 1_500;
+pub const REQUEST_TIMEOUT_MS: i64 = 1_500;
 /// The interval between AssignReplicasToDirs requests.
 const REPORT_MS: i64 = 1_000;
 /// The checkpoint interval.
@@ -51,6 +53,7 @@ impl World {
             });
             self.go_on_fetching(node, key);
         }
+        self.tick_repairs(node);
         self.expire_txn_requests(node);
         self.tick_shards(node);
         self.tick_shares(node);
@@ -71,23 +74,21 @@ impl World {
         process.lifecycle.report_at = now + REPORT_MS;
         self.handle_damaged_logs(node);
         let Some(process) = &self.nodes[node].process else { return };
-        let recorded = |key: &Key| process.image.topics.by_id(key.0)?.partition(key.1)?.directory(id);
-        let misplaced = |key: &&Key| recorded(key).is_some_and(|known| known != dir_id);
-        let topics: Vec<dirs::TopicData> = process
-            .partitions
-            .keys()
-            .filter(misplaced)
-            .map(|key| dirs::TopicData {
-                topic_id: key.0,
-                partitions: vec![dirs::PartitionData { partition_index: key.1 }],
-            })
-            .collect();
-        let (Some(controller), false) = (process.controller(), topics.is_empty()) else { return };
-        let request = AssignReplicasToDirsRequest {
-            broker_id: id,
-            broker_epoch: process.lifecycle.epoch,
-            directories: vec![dirs::DirectoryData { id: dir_id, topics }],
+        let misplaced = |partition: &Partition| {
+            let (topic_id, partition_index) = partition.key;
+            let registered = process.image.topics.by_id(topic_id)?.partition(partition_index)?;
+            let is_withdrawn = partition.replica.must_resign()
+                || (partition.replica.is_damaged() && LocalBroker::withdraws_damaged_replica(id, registered));
+            let actual = if is_withdrawn { LOST } else { dir_id };
+            let topic =
+                dirs::TopicData { topic_id, partitions: vec![dirs::PartitionData { partition_index }] };
+            (registered.directory(id)? != actual)
+                .then(|| dirs::DirectoryData { id: actual, topics: vec![topic] })
         };
+        let directories: Vec<_> = process.partitions.values().filter_map(misplaced).collect();
+        let (Some(controller), false) = (process.controller(), directories.is_empty()) else { return };
+        let request =
+            AssignReplicasToDirsRequest { broker_id: id, broker_epoch: process.lifecycle.epoch, directories };
         let party = Party::Node { index: node, incarnation: self.nodes[node].incarnation };
         self.send(party, controller, NodeRequest::AssignDirs(request), Purpose::Nothing);
     }
@@ -193,13 +194,7 @@ impl World {
                 let reached = matches!(answer, NodeResponse::Fetched(_));
                 self.answered_follower(node, key, number, reached, |replica, around| {
                     let NodeResponse::Fetched(answer) = answer else { return };
-                    let answer = answer.as_ref().map_err(|error| *error);
-                    let fetched = answer.map(|it| Fetched {
-                        diverging: it.diverging,
-                        records: &it.records,
-                        high_watermark: it.high_watermark,
-                        log_start: it.log_start,
-                    });
+                    let fetched = answer.as_ref().map(Fetched::borrowed).map_err(|error| *error);
                     replica.fetched(&asked, fetched, around);
                 });
             }
@@ -210,6 +205,7 @@ impl World {
                     replica.handle_list_offsets_response(&asked, answer, around);
                 });
             }
+            Purpose::Repair { key } => self.handle_repair_response(node, key, number, answer),
             Purpose::TxnRequest => self.handle_txn_response(node, number, answer),
             Purpose::ShareState => self.handle_state_response(node, number, answer),
             Purpose::Write | Purpose::Pipelined { .. } | Purpose::Nothing => {}

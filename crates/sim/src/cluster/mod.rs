@@ -31,7 +31,9 @@
 //! | `reader` | a `read_committed` consumer of their output |
 //! | `tier/` | tiered storage: the object store, the metadata topic and the brokers' tasks |
 //! | `faults` | crashes, power loss, partitions, replaced disks, reassignments and more |
-//! | `damage` | lost and damaged files |
+//! | `damage`, `segment_damage` | lost and damaged files |
+//! | `repair` | the scrub, and the repair of damaged replicas |
+//! | `summary` | the cluster's state in a failure message |
 //! | `rules/` | the invariants, one per file |
 
 mod compact;
@@ -55,13 +57,16 @@ pub mod plan;
 mod principals;
 mod producers;
 mod reader;
+mod repair;
 mod rpc;
 mod rules;
+mod segment_damage;
 mod serve;
 mod shards;
 mod sharers;
 mod shares;
 mod stalls;
+mod summary;
 mod threads;
 mod tier;
 mod topics;

@@ -9,7 +9,7 @@ use anyhow::Context;
 use ottla_config::TopicRules;
 use ottla_controller::{Backlog, MetadataLoader, QuorumController, QuorumListener, SnapshotRules};
 use ottla_log::fs::{Disk, Fault, SimDisk};
-use ottla_log::{CheckpointEntry, CheckpointKind, Compactor, DirKind, DirOptions, LogDir};
+use ottla_log::{CheckpointEntry, CheckpointKind, Compactor, DirKind, DirOptions, LogDir, Suspect};
 use ottla_metadata::Image;
 use ottla_metadata::image::ConfigResource;
 use ottla_quorum::{LogLimits, Replica, ReplicaConfig, Retention, Time};
@@ -18,6 +18,7 @@ use ottla_replica::{CheckpointFiles, Checkpoints, Cleaning, Unopened};
 use ottla_replication::leader::Proposal;
 use ottla_replication::{Broker, BrokerId};
 use ottla_security::authorizer::Acls;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::connections::Connections;
@@ -152,6 +153,8 @@ pub struct Process {
     pub checkpoints: RefCell<CheckpointFiles>,
     pub unopened: Unopened,
     pub damaged: DamagedLogs,
+    /// The places that reads have reported as possibly damaged.
+    pub suspects: Arc<Mutex<Vec<Suspect>>>,
     pub clean: bool,
     /// Whether its partitions are open. They open only once the image has caught up with the quorum's high
     /// watermark, because an older image could show this broker as the only ISR member when there are two.
@@ -216,6 +219,9 @@ impl Node {
         // The budget suffices for some of the partitions.
         let disk = Arc::new(ottla_log::fs::TailCachedDisk::new(Arc::new(self.disk.clone()), 12 << 10));
         let dir = LogDir::open(Path::new(DIRECTORY), DirOptions { disk, ..DirOptions::default() })?;
+        let suspects: Arc<Mutex<Vec<Suspect>>> = Arc::default();
+        let observer = suspects.clone();
+        dir.observe_suspects(move |suspect| observer.lock().push(suspect));
         let shutdown = dir.clean_shutdown()?;
         let lie_here = dir.partitions()?.into_iter();
         let lie_here = lie_here.filter(|it| it.kind == DirKind::Current && is_ours(&it.topic));
@@ -269,6 +275,7 @@ impl Node {
             checkpoints: RefCell::new(checkpoints),
             unopened,
             damaged: DamagedLogs::new(),
+            suspects,
             clean: shutdown.is_some(),
             serves: false,
             closed: None,
@@ -300,6 +307,11 @@ impl Node {
     /// Returns true if a power loss or an injected disk fault explains a stop.
     pub fn has_reason_to_stop(&self) -> bool {
         !self.has_power() || self.failing_call.is_some_and(|planned| planned < self.disk.calls())
+    }
+
+    /// Returns true if a disk fault is scheduled, or has not ended the process yet.
+    pub fn has_disk_fault(&self) -> bool {
+        !self.has_power() || self.failing_call.is_some()
     }
 
     /// Cancels all disk faults.

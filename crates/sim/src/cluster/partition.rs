@@ -19,8 +19,10 @@ use ottla_replication::{Broker, BrokerId, Brokers};
 
 use super::heartbeats::Shared;
 use super::plan::Plan;
+use super::repair::Repair;
 use super::rpc::{Fetched, Key, Read, Route};
 use super::rules::hold;
+use super::segment_damage::Original;
 
 /// `replica.fetch.backoff.ms`
 pub const BACKOFF_MS: i64 = 200;
@@ -175,6 +177,9 @@ pub struct Partition {
     pub is_being_added: bool,
     /// Whether its configuration is from metadata that has reached the process's registration.
     pub has_current_metadata: bool,
+    pub repair: Repair,
+    /// The former content of a segment that a fault has damaged, until the replica is whole again. Only the checker uses it.
+    pub original: Option<Rc<Original>>,
 }
 
 /// Returns the config of compacted or of other topics.
@@ -215,6 +220,8 @@ impl Partition {
             electable_in: None,
             is_being_added: false,
             has_current_metadata: false,
+            repair: Repair::default(),
+            original: None,
         }
     }
 
@@ -223,6 +230,11 @@ impl Partition {
         let is_electable = |it: &Registered| it.isr.contains(&id) || it.elr().contains(&id);
         self.electable_in = known.filter(|_| is_current).map(|it| (it.leader_epoch, is_electable(it)));
         self.is_being_added = known.is_some_and(|it| it.adding().contains(&id));
+    }
+
+    /// Returns whether the log has no damage, found or not.
+    pub fn is_sound(&self) -> bool {
+        self.original.is_none() && !self.replica.is_damaged()
     }
 
     pub fn log(&self) -> &Log {
@@ -394,6 +406,18 @@ impl Partition {
             self.replica.watermark_sent(id, high_watermark);
         }
         Ok((Fetched { diverging: read.diverging, records, high_watermark, log_start }, waits))
+    }
+
+    /// Serves the repair of another replica.
+    pub fn serve_repair(&self, fetch: &Fetch, max_bytes: usize) -> Result<Fetched, ErrorCode> {
+        let read = self.replica.read_for_repair(fetch, max_bytes)?;
+        let records = read.slice.map_or(Ok(Vec::new()), |slice| slice.to_vec());
+        Ok(Fetched {
+            diverging: read.diverging,
+            records: records.map_err(|_| ErrorCode::KafkaStorageError)?,
+            high_watermark: read.high_watermark,
+            log_start: read.log_start_offset,
+        })
     }
 
     /// Serves a `read_committed` fetch.

@@ -84,7 +84,7 @@ pub enum FaultKind {
     Cascade,
     /// A stopped broker's checkpoint, index, snapshot or other state file is removed, emptied or overwritten.
     LostStateFile,
-    /// An old segment of a stopped broker is damaged.
+    /// A segment is removed, cut short or partly overwritten, whether its broker runs or not.
     DamagedSegment,
 }
 
@@ -277,7 +277,8 @@ impl Plan {
             plan.add_deletions(&mut beside);
         }
         plan.faults.extend(beside.chance(250).then_some(FaultKind::LostStateFile));
-        plan.faults.extend(beside.chance(150).then_some(FaultKind::DamagedSegment));
+        let is_guaranteed = plan.min_isr >= 2 && !plan.unclean && plan.tier.is_none();
+        plan.faults.extend((beside.chance(400) && is_guaranteed).then_some(FaultKind::DamagedSegment));
         plan
     }
 
@@ -292,6 +293,11 @@ impl Plan {
         }
         (self.retention_ms, self.retention_bytes) =
             [(300, -1), (3_000, -1), (-1, 0), (-1, 7_000), (5_000, 25_000)][random.index(5)];
+    }
+
+    /// Whether files can be damaged. Only then do the brokers scrub.
+    pub fn has_damaged_files(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault, FaultKind::LostStateFile | FaultKind::DamagedSegment))
     }
 
     /// Whether a log start offset can rise.

@@ -68,6 +68,11 @@ pub enum NodeRequest {
         broker_epoch: i64,
         fetch: Fetch,
     },
+    /// The fetch of a damaged replica.
+    RepairFetch {
+        key: Key,
+        fetch: Fetch,
+    },
     Offset {
         key: Key,
         query: OffsetQuery,
@@ -179,6 +184,13 @@ pub struct Fetched {
     pub log_start: i64,
 }
 
+impl Fetched {
+    pub fn borrowed(&self) -> ottla_replica::Fetched<'_> {
+        let Fetched { diverging, ref records, high_watermark, log_start } = *self;
+        ottla_replica::Fetched { diverging, records, high_watermark, log_start }
+    }
+}
+
 /// A response from a node.
 #[derive(Debug, Clone)]
 pub enum NodeResponse {
@@ -219,6 +231,9 @@ pub enum Purpose {
     Offset {
         key: Key,
         asked: OffsetQuery,
+    },
+    Repair {
+        key: Key,
     },
     Write,
     /// One batch of a [`NodeRequest::Pipeline`].
@@ -310,6 +325,9 @@ impl fmt::Display for NodeRequest {
                 "Fetch -{} by {replica} of {broker_epoch} in {} from {} of {:?}, committed {}",
                 key.1, fetch.leader_epoch, fetch.offset, fetch.last_epoch, fetch.high_watermark
             ),
+            NodeRequest::RepairFetch { key, fetch } => {
+                write!(f, "RepairFetch -{} in {} from {}", key.1, fetch.leader_epoch, fetch.offset)
+            }
             NodeRequest::Offset { key, query } => {
                 write!(f, "Offset -{} in {} {:?}", key.1, query.leader_epoch, query.which)
             }

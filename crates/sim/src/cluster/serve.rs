@@ -48,6 +48,11 @@ impl World {
                     Err(error) => self.answer(node, route, NodeResponse::Fetched(Err(error))),
                 }
             }
+            NodeRequest::RepairFetch { key, fetch } => {
+                let max = self.plan.fetch_bytes;
+                let served = self.at_broker(node, key, |partition, _| partition.serve_repair(&fetch, max));
+                self.answer(node, route, NodeResponse::Fetched(served));
+            }
             NodeRequest::Offset { key, query } => {
                 let found = self.at_broker(node, key, |partition, _| partition.end_of(&query));
                 self.answer(node, route, NodeResponse::Offset(found));

@@ -16,6 +16,7 @@ use super::coordinator::{Coordinator, CoordinatorOutput, CoordinatorRequest, Par
 use super::members::READ;
 use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose, Route};
 use super::rules::consumers::HeartbeatResult;
+use super::rules::hold;
 use super::world::{Event, TOPIC, World};
 
 /// The size of a chunk when loading a log.
@@ -116,12 +117,20 @@ impl World {
         if at < end {
             let read = partition.replica.read_for_load(at, LOAD_BYTES);
             let read = read.expect("invariant 17 broken: a loading shard's log is closed");
-            let bytes = match read.map_err(anyhow::Error::from).and_then(|slice| Ok(slice.to_vec()?)) {
-                Ok(bytes) => bytes,
+            let next = match read.map_err(anyhow::Error::from).and_then(|slice| Ok(slice.to_vec()?)) {
+                Ok(bytes) if bytes.is_empty() => Ok(end),
+                Ok(bytes) => slot.coordinator.read(&bytes, at),
                 // The power can fail in a call whose error does not stop the node.
-                Err(error) => return self.failed(node, &format!("{error:#}")),
+                Err(error) if partition.is_sound() => return self.failed(node, &format!("{error:#}")),
+                Err(error) => Err(error.to_string()),
             };
-            let next = if bytes.is_empty() { end } else { slot.coordinator.read(&bytes, at) };
+            let Ok(next) = next else {
+                hold!(34, !partition.is_sound(), "a coordinator cannot read its log: {next:?}");
+                partition.log().suspect_range(at, LOAD_BYTES as u32);
+                let epoch = slot.coordinator.leader_epoch();
+                self.unload_shard(node, key);
+                return self.load_shard(node, key, epoch);
+            };
             slot.loading = Some((next, end));
             return self.read_on(node, key, number);
         }

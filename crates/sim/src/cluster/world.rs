@@ -26,6 +26,7 @@ use super::producers::Producer;
 use super::reader::Reader;
 use super::rpc::{Key, NodeRequest, NodeResponse, Party, Purpose, Route};
 use super::rules::Rules;
+use super::segment_damage::SegmentDamage;
 use super::sharers::Sharer;
 use super::tier::remote::Remote;
 use super::worker::Worker;
@@ -185,6 +186,8 @@ pub struct World {
     pub(super) workers: Vec<Worker>,
     pub(super) reader: Reader,
     pub(super) remote: Remote,
+    /// The damaged segment, until its replica is whole again.
+    pub(super) segment_damage: Option<SegmentDamage>,
     pub(super) producers: Vec<Producer>,
     pub(super) pipeline: Pipeline,
     pub(super) producer_ids: i64,
@@ -225,6 +228,7 @@ impl World {
             workers: Vec::new(),
             reader: Reader::default(),
             remote: Remote::new(),
+            segment_damage: None,
             producers: Vec::new(),
             pipeline: Pipeline::default(),
             producer_ids: 1_000,
@@ -477,7 +481,7 @@ impl World {
         let started = self.nodes[node].start(&self.plan, self.now, seed);
         self.note(format_args!("{} starts: {}", node + 1, if started.is_ok() { "up" } else { "failed" }));
         if let Err(error) = started {
-            let reason = self.nodes[node].has_reason_to_stop() || self.remove_unreadable_file(node, &error);
+            let reason = self.nodes[node].has_reason_to_stop();
             assert!(reason, "invariant 38 broken: node {} failed to restart: {error:#}", node + 1);
             let seed = self.random.bits();
             self.nodes[node].kill(seed);
@@ -621,6 +625,11 @@ impl World {
         let took = host.sync_ms * (host.disk.syncs() - syncs) as i64;
         host.held_until = host.held_until.max(self.now + took);
         match process.dir.check() {
+            // The power can fail in a call whose error does not stop the node.
+            Ok(()) if !host.disk.is_on() => {
+                self.failed(node, "the power has failed");
+                None
+            }
             Ok(()) => {
                 self.tell(node, key);
                 Some(done)
@@ -709,7 +718,7 @@ impl World {
         }
         let end_of = |id: &i32| {
             let process = self.nodes[*id as usize - 1].process.as_ref()?;
-            let partition = process.partitions.get(&key)?;
+            let partition = process.partitions.get(&key).filter(|it| it.is_sound())?;
             Some((partition.log().log_end(), partition.log().high_watermark()))
         };
         let ends: Vec<_> = registered.replicas.iter().map(end_of).collect();
@@ -746,54 +755,5 @@ impl World {
     /// Returns the number of acknowledged writes of each producer.
     pub fn acknowledged_to_clients(&self) -> Vec<u64> {
         self.producers.iter().map(|it| it.acknowledged).collect()
-    }
-
-    /// Describes the cluster's state, for failure messages.
-    pub fn summary(&self) -> String {
-        let mut out = String::new();
-        for node in &self.nodes {
-            let Some(process) = &node.process else {
-                out += &format!("\n  {}: down", node.id());
-                continue;
-            };
-            let raft = process.replica.node();
-            out += &format!(
-                "\n  {}: {} in {}, committed {:?}, active {}, {:?}",
-                node.id(),
-                raft.role().name(),
-                raft.epoch(),
-                raft.high_watermark(),
-                process.is_active(),
-                process.lifecycle
-            );
-            for (key, partition) in &process.partitions {
-                let role = match (partition.replica.leader(), partition.replica.follower()) {
-                    (Some(leader), _) => {
-                        format!("leads, {:?}, pending {:?}", leader.isr(), leader.in_flight())
-                    }
-                    (_, Some(follower)) => format!("follows {} {:?}", follower.leader(), follower.state()),
-                    _ => "idle".to_owned(),
-                };
-                out += &format!(
-                    "\n     -{}: epoch {} {role}, start {}, local start {}, end {}, committed {}, asking {:?}",
-                    key.1,
-                    partition.replica.leader_epoch(),
-                    partition.log().log_start(),
-                    partition.log().local_log_start(),
-                    partition.log().log_end(),
-                    partition.log().high_watermark(),
-                    partition.in_flight
-                );
-            }
-        }
-        for (index, member) in self.members.iter().enumerate() {
-            out += &format!("\n  member {index}: {member:?}");
-        }
-        for (index, worker) in self.workers.iter().enumerate() {
-            out += &format!("\n  worker {index}: {worker:?}");
-        }
-        self.consumers.iter().for_each(|consumer| out += &format!("\n  {consumer:?}"));
-        self.sharers.iter().for_each(|sharer| out += &format!("\n  {sharer:?}"));
-        out + &self.rules.summary()
     }
 }

@@ -111,7 +111,7 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             if kill { node.kill() } else { cluster.spare(node.id, || node.stop()) }?;
             cluster.note(&format!("{} of node {}", state_files::damage(&node.data(), &led, seed)?, node.id));
             hold();
-            state_files::restart(node)
+            node.start()
         }
         Fault::ExhaustDescriptors(id) => {
             let prlimit = |arguments: &[&str]| {

@@ -3,12 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
-use super::node::Node;
 use super::replicas::{METADATA, TIERED};
 use super::schedule::Random;
-use crate::process;
 
 /// A part of each kind of file's name. The leader epochs come twice, because most depends on them.
 const KINDS: [&str; 14] = [
@@ -27,8 +25,6 @@ const KINDS: [&str; 14] = [
     ".timeindex",
     ".txnindex",
 ];
-/// The first so many kinds take the log directory offline if they cannot be parsed.
-const REFUSED_KINDS: usize = 3;
 
 /// The files of the log directory and of its partitions, except the metadata log's, relative to the log directory.
 fn files(data: &Path) -> Result<Vec<PathBuf>> {
@@ -84,29 +80,4 @@ pub fn damage(data: &Path, led: &[String], seed: u64) -> Result<String> {
         return Ok(format!("{action} {file}"));
     }
     anyhow::bail!("{} has no state file", data.display())
-}
-
-/// Starts a node after [`damage`]. It must refuse a checkpoint that cannot be parsed, which is then removed, as the guide says.
-pub fn restart(node: &Node) -> Result<()> {
-    for name in &KINDS[..REFUSED_KINDS] {
-        let path = node.data().join(name);
-        if fs::read(&path).is_ok_and(|bytes| !is_checkpoint(&String::from_utf8_lossy(&bytes))) {
-            node.start()?;
-            node.wait_for_exit().with_context(|| format!("{name} is corrupt"))?;
-            let reason = process::last_lines(&node.log(), 3);
-            ensure!(reason.contains(name), "node {} exited without naming {name}: {reason}", node.id);
-            fs::remove_file(path)?;
-        }
-    }
-    node.start()
-}
-
-/// Returns whether a damaged offset checkpoint is still well-formed.
-fn is_checkpoint(text: &str) -> bool {
-    let is_entry = |line: &&str| line.split(' ').nth(2).is_some_and(|offset| offset.parse::<i64>().is_ok());
-    match text.lines().collect::<Vec<_>>()[..] {
-        [] | ["0"] => true,
-        ["0", count, ref entries @ ..] => count.parse() == Ok(entries.len()) && entries.iter().all(is_entry),
-        _ => false,
-    }
 }

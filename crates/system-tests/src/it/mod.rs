@@ -10,6 +10,7 @@ mod console;
 mod console_registry;
 mod consumer_groups;
 mod cruise_control;
+mod damage;
 mod disaster;
 mod fixtures;
 mod grpc;
@@ -109,6 +110,8 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("cluster-strangers", cluster::strangers::run, KCAT),
     group("cluster-full-disk", cluster::full_disk::run, cluster::full_disk::NEEDS),
     group("cluster-disks", cluster::disks::run, cluster::disks::NEEDS),
+    group("damage", damage::run, &[]),
+    group("damage-every-file", damage::every_file, &[]),
     group("cluster-transactions", cluster::transactions::run, cluster::transactions::NEEDS),
     group("isolation", isolation::run, isolation::NEEDS),
     group("console", console::run, console::NEEDS),
@@ -167,6 +170,7 @@ const SETS: &[(&str, &[&str])] = &[
             "cluster-strangers",
             "cluster-full-disk",
             "cluster-transactions",
+            "damage",
             "nodes",
         ],
     ),
@@ -199,6 +203,7 @@ const SETS: &[(&str, &[&str])] = &[
             "cluster-topologies",
             "cluster-pause",
             "cluster-disks",
+            "damage-every-file",
             "cluster-history",
             "cluster-networks",
             "cluster-standalone",

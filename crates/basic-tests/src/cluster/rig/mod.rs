@@ -129,6 +129,19 @@ impl Node {
         String::from_utf8_lossy(&fs::read(self.dir.join("server.log")).unwrap_or_default()).into_owned()
     }
 
+    /// Performs a controlled shutdown, if the node runs.
+    pub fn stop(&mut self) -> Result<()> {
+        let Some(mut process) = self.process.take() else { return Ok(()) };
+        process.terminate()?;
+        ensure!(process.wait(TIMEOUT)?.is_some(), "a node is still running {TIMEOUT:?} after SIGTERM");
+        Ok(())
+    }
+
+    /// Sends SIGKILL.
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
     /// Fails if the node has exited or panicked.
     fn check(&mut self) -> Result<()> {
         if let Some(status) = self.process.as_mut().map(Process::exit).transpose()?.flatten() {
@@ -211,7 +224,7 @@ impl Rig {
         Ok(rig)
     }
 
-    /// Formats the new nodes, starts all of them, and waits until each lists every broker.
+    /// Formats the new nodes, starts those that do not run, and waits until each lists every broker.
     pub fn start(&mut self) -> Result<()> {
         for node in &self.nodes {
             let file = node.dir.join("server.properties");
@@ -230,7 +243,7 @@ impl Rig {
             script += &format!("echo $$ > '{}' && ", cgroup.processes().display());
         }
         script += r#"exec "$@""#;
-        for node in &mut self.nodes {
+        for node in self.nodes.iter_mut().filter(|node| node.process.is_none()) {
             let server = self.program.command("kafka-server-start")?;
             let log = File::options().create(true).append(true).open(node.dir.join("server.log"))?;
             let mut command = Command::new("sh");
@@ -262,16 +275,12 @@ impl Rig {
 
     /// Performs a controlled shutdown of each node.
     pub fn stop(&mut self) -> Result<()> {
-        for mut process in self.nodes.iter_mut().filter_map(|node| node.process.take()) {
-            process.terminate()?;
-            ensure!(process.wait(TIMEOUT)?.is_some(), "a node is still running {TIMEOUT:?} after SIGTERM");
-        }
-        Ok(())
+        self.nodes.iter_mut().try_for_each(Node::stop)
     }
 
     /// Sends SIGKILL to each node.
     pub fn kill(&mut self) {
-        self.nodes.iter_mut().for_each(|node| node.process = None);
+        self.nodes.iter_mut().for_each(Node::kill);
     }
 
     /// Fails if a node has exited or panicked.

@@ -93,13 +93,13 @@ impl Rules {
     /// Records that a leader is about to get DeleteRecords for `offset`.
     pub fn deletion_requested(&mut self, leader: &Partition, offset: i64) {
         let deletions = &mut self.histories.entry(leader.key).or_default().deletions;
-        records::each(leader.log(), 0, offset, |record, _| deletions.permit(&record, offset));
+        records::each(leader, 0, offset, |record, _| deletions.permit(&record, offset));
     }
 
     /// Records the batches that the retention limits allow a replica to delete at `wall_ms`.
     pub fn retention_due(&mut self, partition: &Partition, wall_ms: i64, plan: &Plan) {
         let (log, mut batches) = (partition.log(), Vec::new());
-        records::each(log, 0, log.log_end(), |record, bytes| {
+        records::each(partition, 0, log.log_end(), |record, bytes| {
             let timestamp = Batch::parse(bytes).expect("SIM: a valid batch").header().max_timestamp;
             batches.push((record, bytes.len() as i64, timestamp));
         });

@@ -24,6 +24,7 @@ exemptions! {
     NotCompared: "-", "12, 19, 23, 40", "A replica may have other records, and lower its high watermark, until its first matching fetch after a restart or an unclean election.";
     EmptyLog: "-", "19, 23", "A log without records lowers its high watermark when it restarts at its leader's log start offset.";
     RestartedCopy: "-", "19, 23", "A replica of a compacted topic that has not been in sync yet empties its log to copy it again.";
+    DamagedFollower: "-", "19, 23", "A damaged replica outside the ISR and the ELR truncates its log at a hole that its leader cannot fill.";
     LostSequences: "Unclean election", "24, 25", "A producer that wrote before an unclean election which lost records may get a sequence error, or continue after the gap if its earlier batches were deleted.";
     DeletedBatch: "Short retention", "24, 25", "A leader that never had one of a producer's last five batches, because it was deleted, may store a retry of a deleted batch or reject that producer's sequence. No log has both copies.";
     LostCoordinatorState: "Unclean election", "24, 27-29, 33, 34, 37", "Once an unclean election has lost records, or brought back truncated ones, the groups on that partition are not checked. Nor are transactions, their producer ids and share groups, whose state spans all partitions.";

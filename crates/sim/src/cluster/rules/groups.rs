@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use ottla_groups::{Request, Response};
-use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 
 use super::ledger::{self, Commit, Line};
+use super::stored::Stored;
 use super::{commits, consumers, generations, owners};
 
 /// The committed state of a partition's groups.
@@ -25,7 +25,7 @@ pub struct GroupHistory {
 
 impl GroupHistory {
     /// Applies the newly committed records between two offsets.
-    pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
+    pub fn committed(&mut self, log: Stored<'_>, from: i64, to: i64) {
         for line in ledger::lines(log, from, to) {
             match line {
                 Line::Commit(commit) => match commit.producer {

@@ -7,6 +7,7 @@ use ottla_log::{Log, ReadUpTo};
 use ottla_records::Record;
 
 use super::exemptions::Exemption;
+use super::stored::Stored;
 use super::{hold, ledger};
 use crate::cluster::reader;
 
@@ -53,7 +54,7 @@ impl Keys {
     }
 
     /// Applies the newly committed records of a leader's log.
-    pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
+    pub fn committed(&mut self, log: Stored<'_>, from: i64, to: i64) {
         ledger::each_record(log, from, to, |header, record| {
             if let Some(commit) = ledger::end_of_transaction(header, record) {
                 let status = if commit { TxnStatus::Committed } else { TxnStatus::Aborted };

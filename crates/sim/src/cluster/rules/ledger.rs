@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ottla_groups::consumer::Change;
 use ottla_groups::{modern, streams};
-use ottla_log::{Log, ReadUpTo};
 use ottla_protocol::coordinator_records::group_metadata_key::GroupMetadataKey;
 use ottla_protocol::coordinator_records::group_metadata_value::GroupMetadataValue;
 use ottla_protocol::coordinator_records::offset_commit_key::OffsetCommitKey;
 use ottla_protocol::coordinator_records::offset_commit_value::OffsetCommitValue;
 use ottla_protocol::wire::Message;
-use ottla_records::{BatchHeader, BatchIter, ControlRecord, Decompressor, Record};
+use ottla_records::{BatchHeader, ControlRecord, Decompressor, Record};
 
 use super::consumers::GroupRecord;
+use super::stored::Stored;
 
 /// A committed offset.
 #[derive(Debug, Clone)]
@@ -80,24 +80,13 @@ fn parse(metadata: &str) -> Option<(u64, u64)> {
 }
 
 /// Visits each record, with its batch header, between two offsets that are batch boundaries.
-pub fn each_record(log: &Log, from: i64, to: i64, mut see: impl FnMut(&BatchHeader, &Record<'_>)) {
-    let (mut at, mut decompressor) = (from, Decompressor::new());
-    while at < to {
-        let read =
-            log.read(at, 1 << 20, true, ReadUpTo::LogEnd).expect("invariant 17 broken: a log cannot be read");
-        let bytes = read.slice.to_vec().expect("invariant 17 broken: a log cannot be read");
-        for batch in BatchIter::verified(&bytes) {
-            let Ok(batch) = batch else { break };
-            let header = *batch.header();
-            if header.next_offset() <= at || header.base_offset >= to {
-                continue;
-            }
-            at = header.next_offset();
-            for record in decompressor.records(&batch, 1 << 20).expect("SIM: a valid batch") {
-                see(&header, &record.expect("SIM: a valid record"));
-            }
+pub fn each_record(log: Stored<'_>, from: i64, to: i64, mut see: impl FnMut(&BatchHeader, &Record<'_>)) {
+    let mut decompressor = Decompressor::new();
+    log.each(from, to, |batch| {
+        for record in decompressor.records(batch, 1 << 20).expect("SIM: a valid batch") {
+            see(batch.header(), &record.expect("SIM: a valid record"));
         }
-    }
+    });
 }
 
 /// For a transaction marker, returns whether it is a commit.
@@ -109,7 +98,7 @@ pub fn end_of_transaction(header: &BatchHeader, record: &Record<'_>) -> Option<b
 }
 
 /// Decodes the group coordinator's records between two offsets.
-pub fn lines(log: &Log, from: i64, to: i64) -> Vec<Line> {
+pub fn lines(log: Stored<'_>, from: i64, to: i64) -> Vec<Line> {
     let mut found = Vec::new();
     each_record(log, from, to, |header, record| {
         let producer = header.is_transactional().then_some(header.producer_id);

@@ -43,5 +43,5 @@ pub fn is_prefix(id: i32, partition: &Partition, history: &PartitionHistory) {
         high_watermark <= known,
         "{id} has high watermark {high_watermark}, above the committed offset {known}"
     );
-    history.same(partition.log(), high_watermark.min(history.end()), 12);
+    history.same(partition, high_watermark.min(history.end()), 12);
 }

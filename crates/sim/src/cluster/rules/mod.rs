@@ -21,6 +21,7 @@ mod registrations;
 mod rights;
 mod sequences;
 mod shares;
+mod stored;
 pub(super) mod tier;
 mod transactions;
 mod watermarks;
@@ -137,7 +138,7 @@ impl Rules {
             self.handle_event(node, partition, news, trusted);
         }
         self.watermarks.look(node, partition, &self.histories[&partition.key]);
-        if trusted {
+        if trusted && !partition.log().is_state_incomplete() {
             self.transactions.look(partition);
         }
     }
@@ -154,19 +155,19 @@ impl Rules {
                     history.deletions.elected_uncleanly(node as i32 + 1);
                 }
                 if fresh && trusted {
-                    history.begins(epoch, log);
+                    history.begins(epoch, partition);
                 }
                 if fresh {
                     history.leads(log);
                 }
             }
             PartitionEvent::Committed { epoch, high_watermark } => {
-                history.committed(epoch, high_watermark, log)
+                history.committed(epoch, high_watermark, partition)
             }
             PartitionEvent::Adopted { epoch, start } => {
                 self.tier.entry(key).or_default().adopted(node, partition, start);
                 history.adopts(epoch);
-                history.begins(epoch, log);
+                history.begins(epoch, partition);
             }
             PartitionEvent::Deleted { epoch, offset } => {
                 let registered = self.images.newest().topics.by_id(key.0).and_then(|it| it.partition(key.1));
@@ -179,7 +180,7 @@ impl Rules {
         if history.is_compacted && was_open && !history.is_open() && has_lost {
             self.keys.entry(key).or_default().restart_at(history.start());
         } else if history.is_compacted && before < after {
-            self.keys.entry(key).or_default().committed(log, before, after);
+            self.keys.entry(key).or_default().committed(partition.into(), before, after);
         }
         if Exemption::LostCoordinatorState.applies(has_lost) {
             return self.forget_coordinators();
@@ -188,10 +189,10 @@ impl Rules {
             self.transactions.committed(partition, before, after);
         }
         if before < after && *partition.topic == *SHARES {
-            self.shares.committed(log, before, after);
+            self.shares.committed(partition.into(), before, after);
         }
         if before < after && *partition.topic == *OFFSETS {
-            self.group_histories.entry(key).or_default().committed(log, before, after);
+            self.group_histories.entry(key).or_default().committed(partition.into(), before, after);
         }
     }
 
@@ -301,7 +302,7 @@ impl Rules {
     /// Checks that this log has all committed records.
     pub fn complete(&self, partition: &Partition) {
         if let Some(history) = self.histories.get(&partition.key) {
-            history.complete(partition.log());
+            history.complete(partition);
         }
         self.keys_are_in(partition, i64::MAX, "a leader");
     }
@@ -310,15 +311,15 @@ impl Rules {
     pub fn opened(&mut self, node: usize, partition: &Partition) {
         self.watermarks.opened(node, partition.key);
         self.histories.entry(partition.key).or_default().deletions.opened(node as i32 + 1, partition.log());
-        if let Some(tier) = self.tier.get(&partition.key) {
+        if let Some(tier) = self.tier.get(&partition.key).filter(|_| partition.is_sound()) {
             tier.check_replica(node, partition.log());
         }
         self.keys_are_in(partition, partition.log().first_dirty(), "a newly opened log");
     }
 
-    /// Returns the keys of a compacted partition, unless this replica may have those from before an unclean election.
+    /// Returns the keys of a compacted partition, unless this replica is damaged or may have those from before an unclean election.
     fn keys(&self, partition: &Partition) -> Option<&keys::Keys> {
-        let history = self.histories.get(&partition.key)?;
+        let history = self.histories.get(&partition.key).filter(|_| partition.is_sound())?;
         self.keys
             .get(&partition.key)
             .filter(|_| !history.had_unclean_election() || history.is_compared(partition))

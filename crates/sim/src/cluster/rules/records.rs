@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 
 use ottla_log::{Log, ReadUpTo};
-use ottla_records::BatchIter;
 
 use super::deletions::Deletions;
 use super::exemptions::Exemption;
 use super::hold;
 use super::sequences::Sequences;
+use super::stored::Stored;
 use crate::cluster::partition::Partition;
 
 /// A committed batch.
@@ -69,44 +69,31 @@ pub struct PartitionHistory {
 }
 
 /// Batches of a log between two offsets.
-pub fn read(log: &Log, from: i64, to: i64) -> Vec<Record> {
+pub fn read<'a>(log: impl Into<Stored<'a>>, from: i64, to: i64) -> Vec<Record> {
     let mut found = Vec::new();
     each(log, from, to, |record, _| found.push(record));
     found
 }
 
 /// Visits the batches between two offsets, with their bytes.
-pub fn each(log: &Log, from: i64, to: i64, mut see: impl FnMut(Record, &[u8])) {
-    let mut at = from.max(log.local_log_start());
-    while at < to {
-        let read =
-            log.read(at, 1 << 20, true, ReadUpTo::LogEnd).expect("invariant 17 broken: a log cannot be read");
-        let bytes = read.slice.to_vec().expect("invariant 17 broken: a log cannot be read");
-        let before = at;
-        for batch in BatchIter::verified(&bytes) {
-            let Ok(batch) = batch else { break };
-            let header = *batch.header();
-            at = header.next_offset();
-            if header.next_offset() <= from || header.base_offset >= to {
-                continue;
-            }
-            let record = Record {
-                base: header.base_offset,
-                next: header.next_offset(),
-                epoch: header.partition_leader_epoch,
-                number: number(&batch.body()[..batch.body().len().min(40)]),
-                producer: (
-                    header.producer_id,
-                    header.producer_epoch,
-                    header.base_sequence,
-                    header.last_sequence(),
-                ),
-                crc: header.crc,
-            };
-            see(record, batch.bytes());
-        }
-        assert!(at > before, "invariant 22 broken: no whole batch at {before}");
-    }
+pub fn each<'a>(log: impl Into<Stored<'a>>, from: i64, to: i64, mut see: impl FnMut(Record, &[u8])) {
+    log.into().each(from, to, |batch| {
+        let header = batch.header();
+        let record = Record {
+            base: header.base_offset,
+            next: header.next_offset(),
+            epoch: header.partition_leader_epoch,
+            number: number(&batch.body()[..batch.body().len().min(40)]),
+            producer: (
+                header.producer_id,
+                header.producer_epoch,
+                header.base_sequence,
+                header.last_sequence(),
+            ),
+            crc: header.crc,
+        };
+        see(record, batch.bytes());
+    });
 }
 
 /// Parses the write's number, between `#` and `.` at the start of the first record's value.
@@ -174,15 +161,15 @@ impl PartitionHistory {
     }
 
     /// Checks the log of a new leader.
-    pub fn begins(&mut self, epoch: i32, log: &Log) {
+    pub fn begins(&mut self, epoch: i32, leader: &Partition) {
         if self.is_replaced(epoch) || epoch < self.newest {
             // This leader learned of its election late and has already been replaced.
             return;
         }
         self.newest = epoch;
         match self.open {
-            Some(_) => self.settle_anew(log),
-            None => self.complete(log),
+            Some(_) => self.settle_anew(leader),
+            None => self.complete(leader),
         }
     }
 
@@ -194,13 +181,14 @@ impl PartitionHistory {
     }
 
     /// Replaces the history with the log of an uncleanly elected leader. Every later member of the ISR has all of that log.
-    fn settle_anew(&mut self, log: &Log) {
+    fn settle_anew(&mut self, leader: &Partition) {
+        let log = leader.log();
         // The markers of an adoption and the batch after a gap are appended at once, but are committed like other records.
         let own = log.epochs().iter().find(|it| it.epoch >= self.newest);
         let inherited = own.map_or(log.log_end(), |it| it.start_offset.max(log.high_watermark()));
         (self.open, self.inherited_end) = (None, inherited);
         self.deletions.unclean_leader(log);
-        let local = read(log, 0, inherited);
+        let local = read(leader, 0, inherited);
         // An offset and a leader epoch identify a batch and all batches before it.
         let is_known =
             |it: &&Record| self.records.get(&it.base).is_some_and(|known| known.place() == it.place());
@@ -216,7 +204,7 @@ impl PartitionHistory {
                 Some(end) => self.truncate(end),
                 None => self.restart_at(local.first().map_or(inherited, |it| it.base)),
             }
-            each(log, self.end, inherited, |record, bytes| self.push(record, bytes));
+            each(leader, self.end, inherited, |record, bytes| self.push(record, bytes));
         }
         self.sequences.restart(self.records.values());
     }
@@ -257,7 +245,8 @@ impl PartitionHistory {
     }
 
     /// Checks that this log has all committed records.
-    pub fn complete(&self, log: &Log) {
+    pub fn complete(&self, partition: &Partition) {
+        let log = partition.log();
         if self.is_open() {
             return;
         }
@@ -269,14 +258,19 @@ impl PartitionHistory {
             self.end
         );
         self.deletions.check_deleted(log);
-        self.same(log, self.end, 13);
+        self.same(partition, self.end, 13);
     }
 
     /// Checks that a log equals the committed records up to `to`.
-    pub fn same(&self, log: &Log, to: i64, rule: u32) {
+    pub fn same(&self, partition: &Partition, to: i64, rule: u32) {
+        let log = partition.log();
+        if log.is_damaged() && partition.original.is_none() {
+            // Without its recovery point, a log takes a torn segment for a damaged one. It is compared after its repair.
+            return;
+        }
         if self.is_compacted {
             // Invariant 40 checks which records remain.
-            for batch in read(log, self.start, to) {
+            for batch in read(partition, self.start, to) {
                 let written = self.records.get(&batch.base);
                 let fits = written.is_some_and(|it| it.place() == batch.place());
                 assert!(fits, "invariant {rule} broken: {written:?} was committed, but a log has {batch:?}");
@@ -290,10 +284,10 @@ impl PartitionHistory {
         }
         // The log may start inside a batch.
         let first = self.begins.partition_point(|(_, base)| *base <= from).saturating_sub(1);
-        if self.has_bytes(log, first, to) {
+        if partition.is_sound() && self.has_bytes(log, first, to) {
             return;
         }
-        let mut has = read(log, from, to).into_iter();
+        let mut has = read(partition, from, to).into_iter();
         for record in self.records.range(..to).map(|(_, record)| record).filter(|it| it.next > from) {
             let other = has.next();
             assert!(
@@ -326,7 +320,7 @@ impl PartitionHistory {
     }
 
     /// Records a leader's new high watermark.
-    pub fn committed(&mut self, epoch: i32, high_watermark: i64, log: &Log) {
+    pub fn committed(&mut self, epoch: i32, high_watermark: i64, leader: &Partition) {
         if self.is_replaced(epoch) {
             // This leader does not know yet that it was replaced.
             self.has_lost_records |= high_watermark > self.replaced_end;
@@ -334,13 +328,13 @@ impl PartitionHistory {
         }
         if self.is_open() {
             self.newest = self.newest.max(epoch);
-            self.settle_anew(log);
+            self.settle_anew(leader);
         }
         if high_watermark <= self.end {
             return;
         }
         let from = self.end;
-        each(log, from, high_watermark, |record, bytes| {
+        each(leader, from, high_watermark, |record, bytes| {
             if !Exemption::LostCoordinatorState.applies(self.producers_are_unsure) {
                 self.sequences.committed(&record, self.unclean, self.has_lost_records);
             }

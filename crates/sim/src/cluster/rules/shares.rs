@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_log::Log;
 use ottla_protocol::coordinator_records::share_snapshot_key::ShareSnapshotKey;
 use ottla_protocol::coordinator_records::share_snapshot_value::ShareSnapshotValue;
 use ottla_protocol::coordinator_records::share_update_key::ShareUpdateKey;
@@ -16,6 +15,7 @@ use ottla_protocol::coordinator_records::share_update_value::ShareUpdateValue;
 use ottla_protocol::wire::Message;
 use ottla_share::{Acquired, DeliveryState, Settings, SharePartitionKey, StateBatch};
 
+use super::stored::Stored;
 use super::{hold, ledger};
 use crate::cluster::shares::Acknowledgements;
 
@@ -171,7 +171,7 @@ impl Shares {
     }
 
     /// Applies the newly committed records of a `__share_group_state` partition.
-    pub fn committed(&mut self, log: &Log, from: i64, to: i64) {
+    pub fn committed(&mut self, log: Stored<'_>, from: i64, to: i64) {
         if self.is_forgotten {
             return;
         }

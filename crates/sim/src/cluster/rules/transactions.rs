@@ -60,7 +60,7 @@ impl Transactions {
         }
         let key = partition.key;
         if *partition.topic == *OFFSETS {
-            for line in ledger::lines(partition.log(), from, to) {
+            for line in ledger::lines(partition.into(), from, to) {
                 match line {
                     ledger::Line::Commit(it) => {
                         let Some(producer) = it.producer else { continue };
@@ -73,7 +73,7 @@ impl Transactions {
             }
             return;
         }
-        ledger::each_record(partition.log(), from, to, |header, record| {
+        ledger::each_record(partition.into(), from, to, |header, record| {
             let producer = header.producer_id;
             if let Some(commit) = ledger::end_of_transaction(header, record) {
                 return self.end(key, producer, commit);

@@ -14,6 +14,7 @@ use crate::cluster::rpc::Key;
 struct Seen {
     high_watermark: i64,
     is_empty: bool,
+    is_damaged: bool,
     compared_in: Option<i32>,
 }
 
@@ -35,6 +36,7 @@ impl Watermarks {
         let seen = Seen {
             high_watermark: now,
             is_empty: log.log_start() == end,
+            is_damaged: log.is_damaged(),
             compared_in: partition.compared_in,
         };
         let Some(before) = self.0.insert((node, partition.key), seen).filter(|it| now < it.high_watermark)
@@ -43,6 +45,8 @@ impl Watermarks {
         };
         let is_exempt = Exemption::NotCompared
             .applies(before.compared_in.is_none_or(|it| history.is_replaced(it)))
+            || Exemption::DamagedFollower
+                .applies(before.is_damaged && partition.electable_in.is_some_and(|it| !it.1))
             || Exemption::EmptyLog.applies(before.is_empty)
             || Exemption::RestartedCopy
                 .applies(seen.is_empty && log.is_partial_copy() && log.config().compact);

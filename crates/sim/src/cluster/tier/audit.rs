@@ -72,7 +72,7 @@ impl World {
     pub(in crate::cluster) fn audit_tier(&mut self, node: usize) {
         for key in self.rules.tier.keys().copied().collect::<Vec<Key>>() {
             let (remote, pick) = (remote_log(&self.remote.latest, key), self.random.bits());
-            let Some(partition) = self.replica_on(node, key) else { continue };
+            let Some(partition) = self.replica_on(node, key).filter(|it| it.is_sound()) else { continue };
             let history = &self.rules.tier[&key];
             history.check_replica(node, partition.log());
             history.check_timestamp_lookup(node, partition, &remote, pick);

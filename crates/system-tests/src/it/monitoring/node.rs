@@ -23,6 +23,7 @@ pub const ALERTS: &[&str] = &[
     "OttlaLogDirectoryOffline",
     "OttlaLogDirectoryStalled",
     "OttlaOpenFilesHigh",
+    "OttlaScrubBehind",
 ];
 
 const OPEN_FILES: u32 = 1_000;
@@ -62,6 +63,14 @@ pub fn run() -> Result<()> {
 
     let node = rig.node(1);
     prometheus.inject(&["OttlaCompactionFailing"], || corrupt_compacted_topic(&rig))?;
+
+    let scrub = |key: &str, value: &str| node.client()?.configure(1, &format!("ottla.scrub.{key}"), value);
+    prometheus.inject(&["OttlaScrubBehind"], || {
+        scrub("max.bytes.per.second", "1024")?;
+        scrub("interval.ms", "1000")
+    })?;
+    scrub("interval.ms", "0")?;
+    prometheus.resolves("OttlaScrubBehind")?;
 
     let connections = prometheus.inject(&["OttlaOpenFilesHigh"], || {
         let open = open_files(node)?;

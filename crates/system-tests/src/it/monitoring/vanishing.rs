@@ -65,6 +65,7 @@ const BAD_VALUES: &[(&str, &str, &str, &str)] = &[
     ("OttlaDiskSpaceLow", "broker-0", "ottla_log_directory_full_level", "1"),
     ("OttlaDiskFull", "broker-0", "ottla_log_directory_full_level", "2"),
     ("OttlaDataAlarm", "broker-0", "ottla_data_alarms", "1"),
+    ("OttlaScrubBehind", "broker-0", "ottla_scrub_unchecked_age_seconds", "1000"),
     ("OttlaCompactionFailing", "broker-0", "kafka_log_logcleanermanager_uncleanable_partitions_count", "1"),
     ("OttlaOpenFilesHigh", "broker-0", "process_open_fds", "70"),
     ("OttlaProduceLatencyHigh", "broker-0", LATENCY, "+"),
@@ -113,6 +114,7 @@ impl Cluster {
         add(EXPORTER, "ottla_metrics_groups_age_seconds", "0");
         add(EXPORTER, r#"kafka_consumergroup_lag{consumergroup="g",topic="t""#, "9");
         add(BROKERS[0], "process_max_fds", "100");
+        add(BROKERS[0], "ottla_scrub_interval_seconds", "100");
         CONTROLLERS
             .iter()
             .chain(BROKERS)

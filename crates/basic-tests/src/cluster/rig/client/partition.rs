@@ -175,15 +175,18 @@ impl Client {
 
     /// Begins a transaction, which this broker must coordinate.
     pub fn begin_transaction(&mut self, id: &str, topic: &str) -> Result<Transaction> {
-        wait_for("the transaction coordinator", || {
-            self.call(FIND_COORDINATOR, 1, Bytes::new().string(id).i8(1))?;
-            let mut at = self.call(INIT_PRODUCER_ID, 0, Bytes::new().string(id).i32(900_000))?;
-            let _ = (at.i32()?, at.success("InitProducerId")?);
-            let transaction = Transaction { id: id.to_owned(), producer_id: at.i64()?, epoch: at.i16()? };
-            let body = transaction.header().i32(1).string(topic).i32(1).i32(0);
-            self.call(ADD_PARTITIONS_TO_TXN, 0, body)?.only_partition()?.success("AddPartitionsToTxn")?;
-            Ok(transaction)
-        })
+        wait_for("the transaction coordinator", || self.try_begin_transaction(id, topic))
+    }
+
+    /// Like [`Client::begin_transaction`], but fails at the first error.
+    pub fn try_begin_transaction(&mut self, id: &str, topic: &str) -> Result<Transaction> {
+        self.call(FIND_COORDINATOR, 1, Bytes::new().string(id).i8(1))?;
+        let mut at = self.call(INIT_PRODUCER_ID, 0, Bytes::new().string(id).i32(900_000))?;
+        let _ = (at.i32()?, at.success("InitProducerId")?);
+        let transaction = Transaction { id: id.to_owned(), producer_id: at.i64()?, epoch: at.i16()? };
+        let body = transaction.header().i32(1).string(topic).i32(1).i32(0);
+        self.call(ADD_PARTITIONS_TO_TXN, 0, body)?.only_partition()?.success("AddPartitionsToTxn")?;
+        Ok(transaction)
     }
 
     /// Appends a transactional batch and returns its base offset.
