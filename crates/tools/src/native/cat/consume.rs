@@ -280,8 +280,13 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
                         break;
                     }
                 }
-                if terminal {
-                    out.flush().map_err(|error| error.to_string())?;
+                // The next poll may commit the offsets of these records.
+                if (terminal || arguments.group.is_some())
+                    && let Err(error) = out.flush()
+                {
+                    let is_closed = error.kind() == io::ErrorKind::BrokenPipe;
+                    stopped = Some(if is_closed { StopReason::Pipe } else { StopReason::Write(error) });
+                    break;
                 }
             }
             // While idle there is no failing write to reveal a closed pipe, so check for it.
