@@ -47,14 +47,14 @@ test('an overdue point is marked, and problems are shown as text', async ({ page
   const late = { name: MARKUP, point_age_ms: 600_000, is_overdue: true, problem: `late ${MARKUP}` };
   const failures = [{ topic: 'orders', problem: MARKUP }];
   const json = {
-    backups: [{ ...late, gaps: 2 }],
-    mirrors: [{ ...late, source: MARKUP, state: 'failed', lag: 7, failed_topics: 1, failures }],
+    backups: [{ ...late, gaps: 2, failed_topics: 0, warnings: [] }],
+    mirrors: [{ ...late, source: MARKUP, state: 'failed', lag: 7, failed_topics: 1, failures, warnings: [`lacks ${MARKUP}`] }],
     backups_error: null,
     mirrors_error: null,
   };
   await page.route('**/api/recovery', (route) => route.fulfill({ json }));
   await page.goto('/');
-  await expect(row(page, 'Overdue')).toContainText([`late ${MARKUP}2 gaps`, `orders: ${MARKUP}`]);
+  await expect(row(page, 'Overdue')).toContainText([`late ${MARKUP}2 gaps`, `orders: ${MARKUP}lacks ${MARKUP}`]);
   await expect(page.locator('main img')).toHaveCount(0);
   await expectAccessible(page);
   await expectNoOverflow(page);

@@ -16,13 +16,21 @@ use crate::{Admin, Error, Result};
 pub const GROUP_PREFIX: &str = "ottla-backup.";
 /// Keeps a report below the default of `offset.metadata.max.bytes`, also if every character is escaped.
 const MAX_PROBLEM_CHARS: usize = 500;
+const MAX_REPORT_BYTES: usize = 4_000;
 
 impl Admin {
     /// Stores a backup's status in the cluster, as the metadata of one committed offset of `topic`, which it copies.
     pub async fn report_backup(&self, topic: &str, status: &BackupStatus) -> Result<()> {
         let mut status = status.clone();
         status.problem = status.problem.map(|problem| problem.chars().take(MAX_PROBLEM_CHARS).collect());
-        let metadata = serde_json::to_string(&status).map_err(|error| Error::failed(error.to_string()))?;
+        let encode =
+            |status: &BackupStatus| serde_json::to_string(status).map_err(|it| Error::failed(it.to_string()));
+        status.warnings =
+            status.warnings.iter().map(|it| it.chars().take(MAX_PROBLEM_CHARS).collect()).collect();
+        let mut metadata = encode(&status)?;
+        while metadata.len() > MAX_REPORT_BYTES && status.warnings.pop().is_some() {
+            metadata = encode(&status)?;
+        }
         let described = only(self.cluster.metadata(Some(&[topic])).await?.topics)?;
         check(described.error_code, None)?;
         let partition = OffsetCommitRequestPartition {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use ottla_client::{ClusterError, exception};
+use ottla_import::mirror::Refusal;
 use ottla_protocol::ErrorCode;
 
 /// The result of an operation.
@@ -126,6 +127,12 @@ impl std::error::Error for Error {}
 impl From<ClusterError> for Error {
     fn from(error: ClusterError) -> Error {
         Error(Repr::Cluster(Box::new(error)))
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Error {
+        Error::failed(refusal.0)
     }
 }
 

@@ -12,11 +12,15 @@ mod log_dirs;
 pub mod mirrors;
 pub mod moves;
 pub mod not_found;
+#[doc(hidden)]
+pub mod progress;
 pub mod quota;
 mod reassignments;
 mod recovery;
 #[cfg(feature = "schema-registry")]
 pub mod registry;
+#[doc(hidden)]
+pub mod schemas;
 pub mod scram;
 mod topics;
 

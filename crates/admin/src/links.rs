@@ -290,6 +290,16 @@ impl Brokers {
     /// Returns the topics that no live broker knows. One broker may lag, and a topic that the principal may not describe is
     /// absent from a list of all topics too. Only a lookup by ID tells these cases apart.
     pub(crate) async fn deleted(&mut self, topics: &BTreeMap<Uuid, String>) -> Attempt<BTreeSet<Uuid>> {
+        let (deleted, failures) = self.look_up(topics).await?;
+        failures.into_values().next().map_or(Ok(deleted), Err)
+    }
+
+    /// Like [`Brokers::deleted`], and also returns the failure of each topic that cannot be looked up.
+    pub(crate) async fn look_up(
+        &mut self,
+        topics: &BTreeMap<Uuid, String>,
+    ) -> Attempt<(BTreeSet<Uuid>, BTreeMap<String, Failure>)> {
+        let mut failures = BTreeMap::new();
         let by_id: Vec<_> =
             topics.keys().map(|id| MetadataRequestTopic { topic_id: *id, name: None }).collect();
         let calls: Vec<_> = self.links.values_mut().map(|link| link.metadata(Some(by_id.clone()))).collect();
@@ -303,12 +313,12 @@ impl Brokers {
                     ErrorCode::UnknownTopicId => *unknown.entry(topic.topic_id).or_default() += 1,
                     code => {
                         let action = format!("describe topic {name}");
-                        return Err(rejected(action, code, None, "DESCRIBE on the topic"));
+                        failures.insert(name.clone(), rejected(action, code, None, "DESCRIBE on the topic"));
                     }
                 }
             }
         }
         unknown.retain(|_, count| *count == brokers);
-        Ok(unknown.into_keys().collect())
+        Ok((unknown.into_keys().collect(), failures))
     }
 }

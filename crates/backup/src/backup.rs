@@ -18,7 +18,7 @@ use crate::format::names::{DESCRIPTOR, FLOORS, MANIFESTS, MAX_NUMBER, Name, RECE
 use crate::format::state::State;
 use crate::task::Task;
 use crate::walk::{Entries, READS_AHEAD};
-use crate::{Error, ErrorKind, Gap, Key, Result, format_time};
+use crate::{Error, ErrorKind, Gap, Key, LeftOut, OldHistory, Result, format_time};
 
 const MAX_CHECKPOINT_INTERVAL: u64 = 4096;
 const SEARCHED_CHECKPOINTS: usize = 1_024;
@@ -36,7 +36,22 @@ pub struct Backup {
     /// The number after that of the newest manifest that was written.
     pub(crate) end: u64,
     pub(crate) allows_unconditional_writes: bool,
+    pub(crate) observer: Option<Observer>,
 }
+
+/// See [`Backup::observe`].
+#[derive(Clone)]
+pub(crate) struct Observer(pub Arc<dyn Fn(u64, u64) + Send + Sync>);
+
+impl std::fmt::Debug for Observer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Observer")
+    }
+}
+
+// The observer is only called, so a panic cannot leave a backup inconsistent.
+impl std::panic::UnwindSafe for Observer {}
+impl std::panic::RefUnwindSafe for Observer {}
 
 /// A time to which a backup can be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +73,10 @@ pub struct Listing {
     pub gaps: Vec<Gap>,
     /// The topics of the last point, each with its number of partitions.
     pub topics: Vec<(String, i32)>,
+    /// The topics that the last point goes on without.
+    pub left_out: Vec<LeftOut>,
+    /// The histories that only earlier points have.
+    pub old_histories: Vec<OldHistory>,
 }
 
 /// Returns the number of the newest object in a folder whose names count down.
@@ -151,14 +170,33 @@ impl Backup {
         }
         let codec = Arc::new(Codec { backup_id: descriptor.id.clone(), key });
         let (objects, descriptor) = (objects.clone(), Arc::new(descriptor));
-        Backup { objects, codec, descriptor, floor: None, end: 0, allows_unconditional_writes: false }
-            .reopen()
-            .await
+        Backup {
+            objects,
+            codec,
+            descriptor,
+            floor: None,
+            end: 0,
+            allows_unconditional_writes: false,
+            observer: None,
+        }
+        .reopen()
+        .await
     }
 
     /// Lets [`Backup::prune`] use a store without conditional writes. Two prunes at the same time can then destroy the backup.
     pub fn allow_unconditional_writes(&mut self, is_allowed: bool) {
         self.allows_unconditional_writes = is_allowed;
+    }
+
+    /// Shows the progress of a check, a prune and the plan of a restore. `observer` gets the size of the data objects that the
+    /// current pass is done with, and that of all.
+    pub fn observe(&mut self, observer: impl Fn(u64, u64) + Send + Sync + 'static) {
+        self.observer = Some(Observer(Arc::new(observer)));
+    }
+
+    /// Returns the time before which the points were pruned.
+    pub(crate) fn first_point_ms(&self) -> i64 {
+        self.floor.as_ref().map_or(i64::MIN, |(_, floor)| floor.point_ms)
     }
 
     /// Fails if one process could overwrite the objects of another. It tries to replace the descriptor with an equivalent one.
@@ -251,8 +289,10 @@ impl Backup {
                 .extend(entry.point_ms.map(|time_ms| RestorePoint { time_ms, manifest: entry.number }));
             listing.gaps.extend(entry.gaps);
         }
-        let topics = self.state_before(self.end).await?.point.topics.into_iter();
-        listing.topics = topics.map(|(name, topic)| (name, topic.partitions)).collect();
+        let last = self.state_before(self.end).await?.point;
+        listing.old_histories = last.histories_since(self.first_point_ms()).cloned().collect();
+        listing.topics = last.topics.into_iter().map(|(name, topic)| (name, topic.partitions)).collect();
+        listing.left_out = last.left_out.into_values().collect();
         Ok(listing)
     }
 
@@ -380,9 +420,10 @@ impl Backup {
         }
     }
 
-    pub(crate) async fn directory(&self, data: DataRef) -> Result<Directory> {
-        let (tail, codec) = (self.get_range(&data, data.tail()).await?, self.codec.clone());
-        Task::blocking(move || Directory::decode(&codec, &data.name(), data.tail().start, &tail)).await
+    pub(crate) async fn directory(&self, data: &DataRef) -> Result<Directory> {
+        let tail = self.get_range(data, data.tail()).await?;
+        let (codec, name, position) = (self.codec.clone(), data.name(), data.tail().start);
+        Task::blocking(move || Directory::decode(&codec, &name, position, &tail)).await
     }
 
     /// Reads the pieces that are wanted, in the order of the directory.

@@ -1,9 +1,10 @@
 //! Which pieces a set of partitions needs, and whether they have all been seen.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::format::data::Piece;
+use crate::format::manifest::DataRef;
 use crate::format::state::{Lineage, PartitionKey, SavedPoint, State};
 use crate::{Error, ErrorKind, Result};
 
@@ -18,7 +19,7 @@ pub(crate) struct Span {
 
 /// The spans by copy.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Coverage(HashMap<u64, Span>);
+pub(crate) struct Coverage(BTreeMap<u64, Span>);
 
 impl Lineage {
     /// Divides a range of offsets among the copies.
@@ -58,6 +59,13 @@ impl Coverage {
         for (copy, offsets) in lineage.spans(offsets) {
             self.0.insert(copy, Span { partition: partition.clone(), reached: offsets.start, offsets });
         }
+    }
+
+    /// Returns false if the object's reference shows that none of its pieces is needed.
+    pub(crate) fn may_need(&self, data: &DataRef) -> bool {
+        let has_copy =
+            |(first, last): &(u64, u64)| self.0.range(first..).next().is_some_and(|(copy, _)| copy <= last);
+        data.copies.as_ref().is_none_or(|ranges| ranges.iter().any(has_copy))
     }
 
     /// Returns the span that needs the piece.

@@ -29,6 +29,8 @@ pub enum ErrorKind {
 pub struct Error {
     kind: ErrorKind,
     message: String,
+    /// Whether the store has no space for an object.
+    pub(crate) is_full: bool,
 }
 
 impl Error {
@@ -38,7 +40,7 @@ impl Error {
     }
 
     pub(crate) fn new(kind: ErrorKind, message: impl Display) -> Error {
-        Error { kind, message: message.to_string() }
+        Error { kind, message: message.to_string(), is_full: false }
     }
 
     pub(crate) fn refused(message: impl Display) -> Error {
@@ -75,7 +77,7 @@ impl From<ottla_remote_storage::Error> for Error {
             (_, Fault::Outage) => ErrorKind::Outage,
             _ => ErrorKind::Refused,
         };
-        Error::new(kind, error)
+        Error { is_full: error.is_full(), ..Error::new(kind, error) }
     }
 }
 

@@ -4,6 +4,7 @@ mod backup;
 mod coverage;
 mod error;
 mod format;
+mod history;
 mod prune;
 mod restore;
 mod run;
@@ -19,7 +20,8 @@ pub use format::frame::Key;
 #[doc(hidden)]
 pub use format::fuzz::fuzz;
 pub use format::manifest::Gap;
-pub use prune::Pruned;
+pub use history::{Ending, LeftOut, OldHistory, describe_histories};
+pub use prune::{PruneOptions, Pruned};
 pub use restore::{Plan, PlannedTopic, Progress, Restore, RestoreOptions, Restored};
 pub use run::monitor::Monitor;
 pub use run::{RunOptions, run};

@@ -81,6 +81,14 @@ async fn read_data(backup: Backup, data: DataRef) -> Result<Directory> {
     Task::blocking(move || {
         let name = data.name();
         let directory = Directory::of_object(&backup.codec, &name, &object)?;
+        let is_listed = |copy: u64| {
+            data.copies
+                .as_ref()
+                .is_none_or(|all| all.iter().any(|(first, last)| (*first..=*last).contains(&copy)))
+        };
+        if !directory.pieces().all(|piece| is_listed(piece.copy)) {
+            return Err(Error::damaged(&name, "its manifest does not list all of its copies"));
+        }
         directory.verify(&backup.codec, &name, &object).map(|()| directory)
     })
     .await

@@ -115,6 +115,9 @@ pub(crate) struct Ahead<T> {
     /// Whether a task reads the batches, and not only the directory.
     reads_batches: bool,
     running: VecDeque<(DataRef, Task<Result<T>>)>,
+    end: u64,
+    /// The size of the objects that were returned and of all, once the backup's observer has needed it.
+    bytes: Option<(u64, u64)>,
 }
 
 impl<T: Send + 'static> Ahead<T> {
@@ -126,7 +129,7 @@ impl<T: Send + 'static> Ahead<T> {
     ) -> Ahead<T> {
         let (refs, backup) = (DataRefs::before(backup, end), backup.clone());
         let start = Box::new(move |data| Task::spawn(work(backup.clone(), data)));
-        Ahead { refs, start, reads_batches, running: VecDeque::new() }
+        Ahead { refs, start, reads_batches, running: VecDeque::new(), end, bytes: None }
     }
 
     fn has_space(&self) -> bool {
@@ -139,10 +142,31 @@ impl<T: Send + 'static> Ahead<T> {
         while self.has_space()
             && let Some(data) = self.refs.next().await?
         {
-            self.running.push_back((data, (self.start)(data)));
+            self.running.push_back((data.clone(), (self.start)(data)));
         }
         let Some((data, task)) = self.running.pop_front() else { return Ok(None) };
-        Ok(Some((data, task.await?)))
+        let result = task.await;
+        self.report(&data).await;
+        Ok(Some((data, result?)))
+    }
+
+    /// Tells the backup's observer that this object is done.
+    async fn report(&mut self, data: &DataRef) {
+        let backup = &self.refs.entries.backup;
+        let Some(observer) = &backup.observer else { return };
+        if self.bytes.is_none() {
+            let mut refs = DataRefs::before(backup, self.end);
+            let mut total = 0;
+            // The caller meets the same error.
+            while let Ok(Some(data)) = refs.next().await {
+                total += u64::from(data.size);
+            }
+            self.bytes = Some((0, total));
+        }
+        if let Some((done, total)) = &mut self.bytes {
+            *done += u64::from(data.size);
+            (observer.0)(*done, *total.max(done));
+        }
     }
 }
 

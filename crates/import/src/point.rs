@@ -7,6 +7,8 @@ use std::sync::Arc;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
 use serde::{Deserialize, Serialize};
 
+use crate::tracker::OFFSETS_TOPIC;
+
 /// A partition of a topic.
 // Exhaustive: Kafka identifies a partition by these two.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -112,6 +114,10 @@ pub struct Point {
     pub groups: GroupOffsets,
     /// A producer ID above those of the copied batches.
     pub next_producer_id: ProducerId,
+    /// The selected topics that the point goes on without, each with the reason. If [`OFFSETS_TOPIC`] is among them, groups may
+    /// be missing.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub left_out: BTreeMap<String, String>,
 }
 
 impl Point {
@@ -133,8 +139,35 @@ impl Point {
         Point {
             topics: map(&self.topics, &rename),
             groups: groups.filter(|(_, topics)| !topics.is_empty()).collect(),
+            left_out: map(&self.left_out, &rename),
             ..*self
         }
+    }
+
+    /// Returns the point with only the topics that `is_kept` accepts.
+    #[must_use]
+    pub fn filtered(&self, is_kept: impl Fn(&str) -> bool) -> Point {
+        self.renamed(|name| is_kept(name).then(|| name.to_owned()))
+    }
+
+    /// Adds the cuts and offsets that `earlier` has for the topics that this point lacks. If groups may be missing, it also adds
+    /// their earlier offsets. Both points must mean the same topic by a name.
+    pub fn inherit(&mut self, earlier: &Point) {
+        let may_lack_groups = self.left_out.contains_key(OFFSETS_TOPIC);
+        for (group, topics) in &earlier.groups {
+            let is_missing = may_lack_groups && !self.groups.contains_key(group);
+            for (name, offsets) in topics {
+                if is_missing || !self.topics.contains_key(name) {
+                    self.groups.entry(group.clone()).or_default().insert(name.clone(), offsets.clone());
+                }
+            }
+        }
+        for (name, topic) in &earlier.topics {
+            if !self.topics.contains_key(name) {
+                self.topics.insert(name.clone(), topic.clone());
+            }
+        }
+        self.next_producer_id = self.next_producer_id.max(earlier.next_producer_id);
     }
 }
 

@@ -43,6 +43,7 @@ pub struct Error {
     kind: ErrorKind,
     fault: Fault,
     is_retryable: bool,
+    is_full: bool,
     message: Arc<str>,
     key: Option<Arc<str>>,
 }
@@ -53,7 +54,17 @@ impl Error {
     pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Error {
         let is_retryable = kind == ErrorKind::Unavailable;
         let fault = if is_retryable { Fault::Outage } else { Fault::Refusal };
-        Error { kind, fault, is_retryable, message: message.to_string().into(), key: None }
+        Error { kind, fault, is_retryable, is_full: false, message: message.to_string().into(), key: None }
+    }
+
+    /// Creates the error of a write to a store that has no free space, or has reached its quota.
+    pub fn full(message: impl fmt::Display) -> Error {
+        Error { is_full: true, ..Error::new(ErrorKind::Unavailable, message).lasting(Fault::Outage) }
+    }
+
+    /// Returns whether the store has no space for the object. Deleting other objects may help.
+    pub fn is_full(&self) -> bool {
+        self.is_full
     }
 
     /// Returns what has to happen before the operation can succeed.

@@ -17,6 +17,10 @@ pub struct BackupStatus {
     pub gaps: u64,
     /// Why there is no newer restore point.
     pub problem: Option<String>,
+    /// The number of topics that the restore points go on without.
+    pub failed_topics: usize,
+    /// What a restore would lack, such as those topics, and the topics that have a new history.
+    pub warnings: Vec<String>,
 }
 
 /// A mirror, as its broker last recorded it.
@@ -43,6 +47,10 @@ pub struct MirrorStatus {
     pub problem: Option<String>,
     /// Its topics.
     pub topics: Vec<MirroredTopic>,
+    /// What else a failover would lack or change, such as schemas and the offsets of groups.
+    pub warnings: Vec<String>,
+    /// The topics that a failover or promotion of some topics has made writable.
+    pub released: Vec<String>,
 }
 
 /// One topic of a mirror.
@@ -58,7 +66,7 @@ pub struct MirroredTopic {
     pub lag: Option<i64>,
     /// The number of times that the source has deleted records before they were copied.
     pub gaps: u64,
-    /// Why it is no longer followed.
+    /// Why it is no longer followed, or is left out for now.
     pub problem: Option<String>,
 }
 

@@ -26,7 +26,7 @@ function Name({ copy }: { copy: Copy }) {
   return (
     <>
       {copy.name} {isMirror(copy) && copy.source && <span class="muted small">{t.from(copy.source)}</span>}
-      {[copy.problem, ...problems].filter(Boolean).map((problem) => (
+      {[copy.problem, ...problems, ...copy.warnings].filter(Boolean).map((problem) => (
         <div key={problem} class="small text-warn">
           {problem}
         </div>

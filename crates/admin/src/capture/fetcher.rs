@@ -87,7 +87,7 @@ async fn run(shared: Arc<Shared>, lane: Lane) {
         if let Err(failure) = result {
             fetcher.session.reset();
             shared.update(|state| {
-                state.fail(&failure);
+                state.fail_broker(lane.broker, &failure);
                 state.request_refresh();
             });
             sleep(if matches!(failure, Failure::Fatal(_)) { RETRY * 10 } else { RETRY }).await;
@@ -160,13 +160,14 @@ impl Fetcher {
         let bytes = partitions.filter_map(|it| it.records.as_ref()).map(Records::len).sum();
         // A throttled response omits partitions that have new records.
         let is_complete = response.throttle_time_ms == 0 && request.session_epoch != SESSIONLESS;
-        let out_of_range =
-            shared.update(|state| self.apply(state, &response, FetchInfo { sent_ms, bytes }, is_complete));
+        let has_space = bytes < (request.max_bytes as usize / 2).min(256 << 10);
+        let info = FetchInfo { sent_ms, bytes, has_space };
+        let out_of_range = shared.update(|state| self.apply(state, &response, info, is_complete));
         drop(response);
         if !out_of_range.is_empty() {
             self.locate(shared, link, &out_of_range).await?;
         }
-        if bytes < (request.max_bytes as usize / 2).min(256 << 10) {
+        if has_space {
             sleep_until(sent_at + if self.lane.is_coordinators { COORDINATORS_PACE } else { TOPICS_PACE })
                 .await;
         }

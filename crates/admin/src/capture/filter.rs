@@ -1,5 +1,7 @@
 //! The selection of topics by name.
 
+use std::collections::BTreeSet;
+
 use ottla_import::tracker::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_pattern::JavaPattern;
 
@@ -19,6 +21,7 @@ pub struct TopicFilter {
     include: Option<Vec<Pattern>>,
     exclude: Vec<Pattern>,
     always: Option<String>,
+    never: BTreeSet<String>,
 }
 
 impl TopicFilter {
@@ -29,13 +32,18 @@ impl TopicFilter {
         if include.as_ref().is_some_and(Vec::is_empty) {
             return Err(Error::failed("the topic pattern is empty: omit it to select all topics".to_owned()));
         }
-        Ok(TopicFilter { include, exclude: compile(exclude.unwrap_or_default())?, always: None })
+        Ok(TopicFilter { include, exclude: compile(exclude.unwrap_or_default())?, ..TopicFilter::default() })
     }
 
     /// Selects this topic too, whatever the patterns say.
     #[must_use]
     pub fn with_topic(self, name: &str) -> TopicFilter {
         TopicFilter { always: Some(name.to_owned()), ..self }
+    }
+
+    /// Leaves out these topics, whatever the patterns say.
+    pub(crate) fn without(self, never: BTreeSet<String>) -> TopicFilter {
+        TopicFilter { never, ..self }
     }
 
     /// Returns whether the topic is selected. A pattern that exceeds its cost limit for the name does not leave it out.
@@ -45,6 +53,7 @@ impl TopicFilter {
         };
         !NEVER.contains(&name)
             && !name.starts_with(MIRROR_PREFIX)
+            && !self.never.contains(name)
             && (self.always.as_deref() == Some(name)
                 || self.include.as_deref().map_or(!name.starts_with("__"), |it| any(it, true))
                     && !any(&self.exclude, false))

@@ -21,21 +21,22 @@ mod state;
 mod surveyor;
 mod watcher;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::{Cluster, TaskSet};
+use ottla_import::tracker::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_import::{PartitionId, Point, Position};
-use uuid::Uuid;
 
+use crate::schemas::DEFAULT_TOPIC;
 use crate::{Error, Result};
 pub use filter::TopicFilter;
+pub use ottla_import::SourceTopic;
 use shared::Shared;
 use state::State;
-pub(crate) use surveyor::SCHEMAS_TOPIC;
 pub(crate) use watcher::{RETENTION_KEYS, copied_settings};
 
 /// The settings of a [`Capture`].
@@ -50,9 +51,14 @@ pub struct CaptureOptions {
     pub bytes_per_second: Option<u64>,
     /// The `next_producer_id` of the last point of an earlier run.
     pub next_producer_id: i64,
-    /// Whether a point must have all that `_schemas` had when the ends of the other topics were read, and so the schemas of
+    /// Whether a point must have all that `schemas_topic` had when the ends of the other topics were read, and so the schemas of
     /// its records. A point then needs a few round trips without a write to that topic.
     pub awaits_schemas: bool,
+    /// The topic of the source's schema registry.
+    pub schemas_topic: String,
+    /// The topics of the last point of an earlier run. The points go on without any other topic until its copy has caught up.
+    /// With `None`, the first point waits for every topic that can be read.
+    pub established: Option<BTreeSet<String>>,
 }
 
 impl CaptureOptions {
@@ -64,22 +70,18 @@ impl CaptureOptions {
             bytes_per_second: None,
             next_producer_id: 0,
             awaits_schemas: false,
+            schemas_topic: DEFAULT_TOPIC.to_owned(),
+            established: None,
         }
     }
 }
 
-/// A topic of the source.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SourceTopic {
-    /// Its ID.
-    pub id: Uuid,
-    /// The number of partitions.
-    pub partitions: i32,
-    /// The number of replicas of its first partition.
-    pub replication_factor: i16,
-    /// Its own settings, and those that decide what is kept and that it inherits from a changed broker default.
-    pub configs: BTreeMap<String, String>,
+/// Explains what points lack if the coordinators' topics cannot be read. `why` is from [`Capture::hidden_coordinators`].
+pub fn without_coordinators(why: &str) -> String {
+    format!(
+        "{why}; points have only the groups that the principal may describe, and need a moment without open transactions. \
+         For all groups, {OFFSETS_TOPIC} and {TRANSACTIONS_TOPIC} must be online, and the principal needs READ on them"
+    )
 }
 
 /// Where an earlier copy of a partition ends.
@@ -131,7 +133,8 @@ pub enum CaptureEvent {
     /// The copy of a compacted partition has lagged for longer than `delete.retention.ms`, and may have missed tombstones or
     /// markers. The partition waits for a seek, which should begin a new copy.
     Stale(PartitionId),
-    /// A point of the topics of the last `Topics` event, apart from ignored ones. Earlier events had all of its batches.
+    /// A point of the topics of the last `Topics` event, apart from ignored ones and those that it
+    /// [leaves out](Point::left_out). Earlier events had all of its batches.
     Point(Point),
 }
 
@@ -157,12 +160,14 @@ impl Capture {
         let mut tasks = TaskSet::default();
         tasks.spawn(watcher::run(shared.clone(), options.topics));
         tasks.spawn(fetcher::run_all(shared.clone()));
-        tasks.spawn(surveyor::run(shared.clone(), options.point_interval, options.awaits_schemas));
+        let schemas_topic = options.awaits_schemas.then_some(options.schemas_topic);
+        tasks.spawn(surveyor::run(shared.clone(), options.point_interval, schemas_topic));
         Capture { shared, tasks }
     }
 
     /// Returns the next event. It is cancel safe. Failures are retried for ever and show in [`Capture::obstacle`], apart from
-    /// those that need the operator, such as a denied authorization. These are returned every few seconds while they last.
+    /// those that need the operator, such as a denied authorization. These are returned every few seconds while they last. A
+    /// failure of only some topics is no error: the points leave them out.
     pub async fn next(&mut self) -> Result<CaptureEvent> {
         // The fetchers must run while the caller drains a long queue.
         tokio::task::coop::consume_budget().await;
@@ -202,6 +207,11 @@ impl Capture {
     /// Returns why there is no new point, if the last attempt has failed. It has no secrets.
     pub fn obstacle(&self) -> Option<String> {
         self.shared.read(State::obstacle)
+    }
+
+    /// Returns the topics that the next points go on without, each with the reason.
+    pub fn left_out(&self) -> BTreeMap<String, String> {
+        self.shared.read(State::left_out)
     }
 
     /// Returns why the coordinators' topics cannot be read. Points then have only the groups that the principal may describe.

@@ -1,6 +1,7 @@
 //! ListOffsets: single requests, and the steps of a survey.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_client::{ClusterError, Isolation};
@@ -76,6 +77,29 @@ pub(super) async fn list_offsets(link: &mut Link, queries: &[Query<'_>]) -> Atte
     decode(link, queries, &response)
 }
 
+/// A failed survey, with what has caused it.
+pub(super) enum SurveyError {
+    Topics(Vec<(Arc<str>, Failure)>),
+    Broker(i32, Failure),
+    Source(Failure),
+}
+
+impl SurveyError {
+    pub(super) fn needs_operator(&self) -> bool {
+        let is_fatal = |failure: &Failure| matches!(failure, Failure::Fatal(_));
+        match self {
+            SurveyError::Topics(all) => all.iter().any(|(_, failure)| is_fatal(failure)),
+            SurveyError::Broker(_, failure) | SurveyError::Source(failure) => is_fatal(failure),
+        }
+    }
+}
+
+impl From<Failure> for SurveyError {
+    fn from(failure: Failure) -> SurveyError {
+        SurveyError::Source(failure)
+    }
+}
+
 /// One broker's part of a [`Step`].
 #[derive(Default)]
 struct Part<'a> {
@@ -96,7 +120,7 @@ impl<'a> Step<'a> {
     pub(super) fn new(
         partitions: &'a [Surveyed],
         isolation: Isolation,
-        timestamp: fn(&str) -> Option<i64>,
+        timestamp: impl Fn(&str) -> Option<i64>,
     ) -> Attempt<Step<'a>> {
         let mut parts: BTreeMap<i32, Part<'a>> = BTreeMap::new();
         for (index, Surveyed { id, leader, .. }) in partitions.iter().enumerate() {
@@ -117,9 +141,9 @@ impl<'a> Step<'a> {
     }
 
     /// Sends the requests to all brokers at once.
-    pub(super) async fn send(&self, brokers: &mut Brokers) -> Attempt<Responses> {
+    pub(super) async fn send(&self, brokers: &mut Brokers) -> Result<Responses, SurveyError> {
         if let Some(missing) = self.0.keys().find(|id| brokers.link(**id).is_err()) {
-            return Err(failure(ClusterError::UnknownNode(*missing)));
+            return Err(SurveyError::Broker(*missing, failure(ClusterError::UnknownNode(*missing))));
         }
         let mut calls = Vec::new();
         for link in brokers.links() {
@@ -127,7 +151,11 @@ impl<'a> Step<'a> {
                 calls.push(link.call_encoded(ApiKey::ListOffsets, VERSION, vec![part.body.clone()], TIMEOUT));
             }
         }
-        Ok(Responses(join_all(calls).await.into_iter().collect::<Attempt<_>>()?))
+        let mut bodies = Vec::new();
+        for (broker, result) in self.0.keys().zip(join_all(calls).await) {
+            bodies.push(result.map_err(|failure| SurveyError::Broker(*broker, failure))?);
+        }
+        Ok(Responses(bodies))
     }
 
     /// Passes the index of each partition and its offset to `set`. Fails if one is missing.
@@ -136,14 +164,17 @@ impl<'a> Step<'a> {
         brokers: &mut Brokers,
         responses: &Responses,
         set: &mut dyn FnMut(usize, i64),
-    ) -> Attempt<()> {
+    ) -> Result<(), SurveyError> {
+        let mut failures = Vec::new();
         for ((broker, part), body) in self.0.iter().zip(&responses.0) {
-            for (index, offset) in
-                part.indexes.iter().zip(decode(brokers.link(*broker)?, &part.queries, body)?)
-            {
-                set(*index, offset?);
+            let offsets = decode(brokers.link(*broker)?, &part.queries, body)?;
+            for ((index, (id, ..)), offset) in part.indexes.iter().zip(&part.queries).zip(offsets) {
+                match offset {
+                    Ok(offset) => set(*index, offset),
+                    Err(failure) => failures.push((id.topic.clone(), failure)),
+                }
             }
         }
-        Ok(())
+        if failures.is_empty() { Ok(()) } else { Err(SurveyError::Topics(failures)) }
     }
 }

@@ -1,4 +1,7 @@
-//! Takes the surveys, in the order that [`Coordinators`](ottla_import::tracker::Coordinators) prescribes.
+//! Reads the end offsets from which points are found.
+//!
+//! A survey is a series of ListOffsets requests for all partitions. Their order is what makes a point consistent; it is described at
+//! [`Coordinators`](ottla_import::tracker::Coordinators).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,17 +17,18 @@ use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::groups;
-use super::readings::{EARLIEST, LATEST, Step};
+use super::readings::{EARLIEST, LATEST, Step, SurveyError};
 use super::shared::Shared;
 use super::state::Plan;
-use crate::links::{Attempt, Brokers};
+use crate::links::Brokers;
 
 /// The delay after a survey without a point. Each survey narrows the bounds for the next, and the jitter keeps them from
 /// meeting a producer in the same phase every time.
 const MIN_RETRY_MS: u64 = 20;
 const JITTER_MS: i64 = 80;
 const RETRY_PER_PARTITION: Duration = Duration::from_micros(50);
-pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+
+type Attempt<T> = Result<T, SurveyError>;
 
 struct Surveyor {
     shared: Arc<Shared>,
@@ -32,13 +36,14 @@ struct Surveyor {
     /// The groups that had offsets in the last survey with hidden coordinators.
     groups: Vec<String>,
     has_warned: bool,
-    awaits_schemas: bool,
+    /// The topic whose records a point must not lag behind.
+    schemas_topic: Option<String>,
 }
 
-pub(super) async fn run(shared: Arc<Shared>, interval: Duration, awaits_schemas: bool) {
+pub(super) async fn run(shared: Arc<Shared>, interval: Duration, schemas_topic: Option<String>) {
     let brokers = Brokers::new(&shared.cluster);
     let mut surveyor =
-        Surveyor { shared: shared.clone(), brokers, groups: Vec::new(), has_warned: false, awaits_schemas };
+        Surveyor { shared: shared.clone(), brokers, groups: Vec::new(), has_warned: false, schemas_topic };
     let mut random = Random::new(Uuid::new_v4().as_u128() as u64);
     loop {
         let (plan, nodes) = shared.take(|state| Some((state.plan()?, state.nodes.clone()))).await;
@@ -51,12 +56,18 @@ pub(super) async fn run(shared: Arc<Shared>, interval: Duration, awaits_schemas:
             result = surveyor.survey(&plan) => result,
             () = shared.until(|state| !state.is_valid(&plan)) => Ok(()),
         };
-        if let Err(failure) = result {
-            if matches!(failure, Failure::Fatal(_)) {
+        if let Err(error) = result {
+            if error.needs_operator() {
                 retry = Duration::from_secs(1);
             }
             shared.update(|state| {
-                state.fail(&failure);
+                match &error {
+                    SurveyError::Topics(all) => {
+                        all.iter().for_each(|(name, why)| state.fail_topic(name, why))
+                    }
+                    SurveyError::Broker(broker, failure) => state.fail_broker(*broker, failure),
+                    SurveyError::Source(failure) => state.fail(failure),
+                }
                 state.request_refresh();
             });
         } else {
@@ -77,9 +88,7 @@ impl Surveyor {
             Some(_) => Some(self.read_hidden(plan, &mut ends).await?),
         };
         let time_ms = now_ms();
-        if self.awaits_schemas {
-            self.check_schemas(plan, &ends).await?;
-        }
+        self.check_schemas(plan, &ends).await?;
         let lacks_offsets = plan.partitions.iter().all(|it| *it.id.topic != *OFFSETS_TOPIC);
         if plan.hidden.is_none() && lacks_offsets && groups::exist(&mut self.brokers).await? {
             self.shared.update(|state| state.update_hiding(|hiding| hiding.has_groups = true));
@@ -92,26 +101,24 @@ impl Surveyor {
         });
         if let Some(why) = plan.hidden.as_ref().filter(|_| is_valid && !self.has_warned) {
             self.has_warned = true;
-            tracing::warn!(
-                "failed to read the coordinators' topics: {why}. Points now need a moment without open transactions, and have \
-                 only the groups that the principal may describe. To avoid that, allow READ on {OFFSETS_TOPIC} and \
-                 {TRANSACTIONS_TOPIC} at the source"
-            );
+            tracing::warn!("{}", super::without_coordinators(why));
         }
         Ok(())
     }
 
     /// Brokers respond at different times, so the ends may have a record, but not the schema that was registered just before it.
     async fn check_schemas(&mut self, plan: &Plan, ends: &[Ends]) -> Attempt<()> {
-        let step = Step::new(&plan.partitions, ReadCommitted, |it| (it == SCHEMAS_TOPIC).then_some(LATEST))?;
-        let (responses, mut has_grown) = (step.send(&mut self.brokers).await?, false);
+        let Some(topic) = &self.schemas_topic else { return Ok(()) };
+        let step = Step::new(&plan.partitions, ReadCommitted, |it| (it == topic).then_some(LATEST))?;
+        let responses = step.send(&mut self.brokers).await?;
+        let mut has_grown = false;
         step.read(&mut self.brokers, &responses, &mut |index, offset| {
             has_grown |= offset > ends[index].first
         })?;
-        match has_grown {
-            true => Err(Failure::Retriable(format!("waiting for a pause in the writes to {SCHEMAS_TOPIC}"))),
-            false => Ok(()),
+        if has_grown {
+            return Err(Failure::Retriable(format!("waiting for a pause in the writes to {topic}")).into());
         }
+        Ok(())
     }
 
     async fn read_logs(&mut self, plan: &Plan, ends: &mut [Ends]) -> Attempt<()> {
@@ -160,7 +167,9 @@ impl Surveyor {
         // No broker may list a group that is moving to another coordinator.
         let known = std::mem::replace(&mut self.groups, groups.keys().cloned().collect());
         match known.iter().find(|group| !groups.contains_key(*group)) {
-            Some(group) => Err(Failure::Retriable(format!("confirming that group {group} was deleted"))),
+            Some(group) => {
+                Err(Failure::Retriable(format!("confirming that group {group} was deleted")).into())
+            }
             None => Ok(groups),
         }
     }

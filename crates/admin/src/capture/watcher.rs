@@ -16,7 +16,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::shared::Shared;
-use super::state::{Layout, Leader, State, is_coordinators};
+use super::state::{Layout, Leader, State, is_coordinators, patience};
 use super::{SourceTopic, TopicFilter};
 use crate::links::{self, Attempt, Brokers, TIMEOUT, by_name, error_code, rejected};
 use crate::{ConfigEntry, ConfigResourceType};
@@ -60,6 +60,10 @@ struct Watcher {
     /// The selected topics, each with the time at which its settings were read. `None` before the first refresh.
     topics: Option<BTreeMap<String, (SourceTopic, Instant)>>,
     access_checked_at: Option<Instant>,
+    /// The topics that this refresh cannot describe. A known one keeps its last layout and settings.
+    failures: BTreeMap<String, Failure>,
+    /// The time of the first of each such topic's failures.
+    failing_since: BTreeMap<String, Instant>,
 }
 
 pub(super) async fn run(shared: Arc<Shared>, filter: TopicFilter) {
@@ -71,6 +75,8 @@ pub(super) async fn run(shared: Arc<Shared>, filter: TopicFilter) {
         layouts: BTreeMap::new(),
         topics: None,
         access_checked_at: None,
+        failures: BTreeMap::new(),
+        failing_since: BTreeMap::new(),
     };
     let (mut failures, mut warned_at) = (0, None::<Instant>);
     loop {
@@ -144,13 +150,18 @@ pub(crate) fn copied_settings(entries: Vec<ConfigEntry>) -> Configs {
 
 impl Watcher {
     async fn refresh(&mut self) -> Attempt<()> {
-        let layouts = self.read_layouts().await?;
+        self.failures.clear();
+        let read = self.read_layouts().await;
+        let mut layouts = read.inspect_err(|_| self.shared.update(State::forgive_topics))?;
         self.confirm_deletions(&layouts).await?;
         let is_denied = self.check_access(&layouts).await?;
         let settings = self.read_settings(&layouts).await?;
+        self.outlast_failures(&mut layouts)?;
         let selected = self.merge(&layouts, settings);
         self.shared.update(|state| {
             state.set_topics(&layouts, selected);
+            self.failures.iter().for_each(|(name, failure)| state.leave_out(name, failure));
+            state.review_topics();
             state.update_hiding(|hiding| {
                 hiding.is_denied = is_denied.unwrap_or(hiding.is_denied);
                 hiding.unreadable.take_if(|(until, _)| *until <= Instant::now());
@@ -161,6 +172,23 @@ impl Watcher {
         }
         self.layouts = layouts;
         Ok(())
+    }
+
+    /// Fails while a topic's failure may be a passing one, because no point must lack a topic for such a reason.
+    fn outlast_failures(&mut self, layouts: &mut BTreeMap<String, Layout>) -> Attempt<()> {
+        self.failing_since.retain(|name, _| self.failures.contains_key(name));
+        let mut result = Ok(());
+        for (name, failure) in &self.failures {
+            let since = self.failing_since.entry(name.clone()).or_insert_with(Instant::now);
+            if since.elapsed() < patience(failure) {
+                result = Err(Failure::Retriable(failure.to_string()));
+            }
+            match self.layouts.get(name) {
+                Some(known) => layouts.insert(name.clone(), known.clone()),
+                None => layouts.remove(name),
+            };
+        }
+        result
     }
 
     /// Reads the metadata. The new leaders are applied even if something else fails.
@@ -179,7 +207,8 @@ impl Watcher {
             if self.layouts.contains_key(&name) || is_coordinators(&name) || self.filter.matches(&name) {
                 match layout(&name, &mut topic) {
                     Ok(layout) => _ = layouts.insert(name, layout),
-                    Err(failure) => result = Err(failure),
+                    Err(failure) if is_coordinators(&name) => result = Err(failure),
+                    Err(failure) => _ = self.failures.insert(name, failure),
                 }
             }
         }
@@ -208,14 +237,17 @@ impl Watcher {
                         Err(failure) => return Err(failure),
                     }
                 }
+                None if self.failures.contains_key(name) => {}
                 None => _ = missing.insert(known.id, name.clone()),
             }
         }
         if missing.is_empty() {
             return Ok(());
         }
-        let deleted = self.brokers.deleted(&missing).await?;
-        missing.iter().find(|(id, _)| !deleted.contains(id)).map_or(Ok(()), |(_, name)| Err(lags(name)))
+        let (deleted, failures) = self.brokers.look_up(&missing).await?;
+        missing.retain(|id, name| !deleted.contains(id) && !failures.contains_key(name));
+        self.failures.extend(failures);
+        missing.values().next().map_or(Ok(()), |name| Err(lags(name)))
     }
 
     /// Returns whether the principal may not describe an absent topic of the coordinators, if it is time to look.
@@ -254,6 +286,7 @@ impl Watcher {
         old.sort_unstable();
         names.extend(old.into_iter().take(TOPICS_PER_REQUEST).map(|(_, name)| name));
         let mut settings = BTreeMap::new();
+        let mut failures = BTreeMap::new();
         for names in names.chunks(TOPICS_PER_REQUEST) {
             // Always the same broker, because the brokers' defaults may differ.
             let link = self.brokers.preferred()?;
@@ -269,12 +302,17 @@ impl Watcher {
                 if it.error_code != 0 {
                     let action = format!("describe the settings of topic {}", it.resource_name);
                     let (code, message) = (error_code(it.error_code), it.error_message.as_deref());
-                    return Err(rejected(action, code, message, "DESCRIBE_CONFIGS on the topic"));
+                    failures.insert(
+                        it.resource_name,
+                        rejected(action, code, message, "DESCRIBE_CONFIGS on the topic"),
+                    );
+                    continue;
                 }
                 settings.insert(it.resource_name, copied_settings(it.configs));
             }
             // The settings must not be those of another topic with the same name.
             let mut changed = names.to_vec();
+            changed.retain(|name| !failures.contains_key(*name));
             changed.retain(|name| known(name).is_none_or(|(it, _)| Some(&it.configs) != settings.get(*name)));
             if changed.is_empty() {
                 continue;
@@ -290,6 +328,7 @@ impl Watcher {
                 }
             }
         }
+        self.failures.extend(failures);
         Ok(settings)
     }
 

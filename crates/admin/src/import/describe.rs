@@ -82,13 +82,10 @@ fn read(
         return Err(rejected(action, code, message, "DESCRIBE_CONFIGS on the topic"));
     }
     let first = topic.partitions.iter().find(|partition| partition.partition_index == 0);
-    let mut found = DestinationTopic {
-        id: topic.topic_id,
-        partitions: topic.partitions.len() as i32,
-        replication_factor: first.map_or(0, |it| it.replica_nodes.len().try_into().unwrap_or(i16::MAX)),
-        state: None,
-        configs: BTreeMap::new(),
-    };
+    let mut found = DestinationTopic::default();
+    found.id = topic.topic_id;
+    found.partitions = topic.partitions.len() as i32;
+    found.replication_factor = first.map_or(0, |it| it.replica_nodes.len().try_into().unwrap_or(i16::MAX));
     for entry in &result.configs {
         if entry.name == STATE_KEY {
             let state = entry.value.as_deref().unwrap_or_default().parse().map_err(|why| {

@@ -189,7 +189,7 @@ impl Driver {
         let mut committer = self
             .committer
             .take()
-            .unwrap_or_else(|| Committer::new(&self.cluster, ottla_import::Phase::Releasing));
+            .unwrap_or_else(|| Committer::new(&self.cluster, Some(ottla_import::Phase::Releasing)));
         self.tasks.spawn(async move {
             let active = committer.commit(&groups).await;
             let result =

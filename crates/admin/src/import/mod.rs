@@ -26,7 +26,7 @@ use std::time::Duration;
 use ottla_client::Cluster;
 use ottla_import::command::{Report, Request};
 use ottla_import::importer::{Event, Failure};
-use ottla_import::{ImportState, Importer, PartitionId, Point, TopicChange};
+use ottla_import::{GroupOffsets, Importer, PartitionId, Point, TopicChange};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -35,6 +35,7 @@ use crate::links::{self, Attempt, Brokers, join_all};
 use crate::{Admin, ConfigResourceType, Error, Result};
 use driver::Driver;
 use offsets::Committer;
+pub use ottla_import::DestinationTopic;
 pub(crate) use plan::is_local;
 
 /// The supported feature of the nodes that can import.
@@ -46,22 +47,6 @@ const RETRY_FOR: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a periodic commit of offsets is repeated. The next one follows anyway.
 const SYNC_FOR: Duration = Duration::from_secs(3);
-
-/// A topic of the destination.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DestinationTopic {
-    /// Its ID.
-    pub id: Uuid,
-    /// The number of partitions.
-    pub partitions: i32,
-    /// The number of replicas of its first partition.
-    pub replication_factor: i16,
-    /// Its import state; `None` for an ordinary topic.
-    pub state: Option<ImportState>,
-    /// Its own settings, without the import state.
-    pub configs: BTreeMap<String, String>,
-}
 
 /// How a topic of the source is created in the destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,7 +149,7 @@ impl Destination {
             has_tier,
             defaults,
             driver: Driver::new(cluster),
-            synced: Committer::new(cluster, ottla_import::Phase::Copying),
+            synced: Committer::new(cluster, Some(ottla_import::Phase::Copying)),
         })
     }
 
@@ -251,6 +236,30 @@ impl Destination {
         let retries = Retries::new(SYNC_FOR);
         loop {
             match self.synced.commit(&point.groups).await {
+                Ok(active) => return Ok(active),
+                Err(failure) => retries.after(failure).await?,
+            }
+        }
+    }
+
+    /// Reads the offsets that the groups have here, in the same partitions. A group that cannot be read is missing from the
+    /// result, which then has an error too.
+    pub async fn committed_offsets(&mut self, groups: &GroupOffsets) -> (GroupOffsets, Option<Error>) {
+        let retries = Retries::new(SYNC_FOR);
+        loop {
+            let (found, failure) = self.synced.fetch(groups).await;
+            let Some(failure) = failure else { return (found, None) };
+            if let Err(error) = retries.after(failure).await {
+                return (found, Some(error));
+            }
+        }
+    }
+
+    /// Commits offsets in ordinary topics for the groups without members, and returns the other groups.
+    pub async fn commit_offsets(&self, groups: &GroupOffsets) -> Result<Vec<String>> {
+        let (mut committer, retries) = (Committer::new(&self.cluster, None), Retries::new(RETRY_FOR));
+        loop {
+            match committer.commit(groups).await {
                 Ok(active) => return Ok(active),
                 Err(failure) => retries.after(failure).await?,
             }

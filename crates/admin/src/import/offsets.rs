@@ -9,8 +9,10 @@ use ottla_import::{GroupOffset, GroupOffsets, Phase};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::messages::{
-    FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
+    FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
 };
 use ottla_protocol::{ApiKey, ErrorCode};
 use tokio::time::Instant;
@@ -34,14 +36,14 @@ type Group<'a> = (&'a String, &'a Topics);
 /// Commits offsets, and remembers which it has committed.
 pub(super) struct Committer {
     brokers: Brokers,
-    /// The phase in which the topics must be.
-    phase: Phase,
+    /// The phase in which the topics must be; `None` for ordinary topics.
+    phase: Option<Phase>,
     committed: GroupOffsets,
     cleared_at: Instant,
 }
 
 impl Committer {
-    pub(super) fn new(cluster: &Cluster, phase: Phase) -> Committer {
+    pub(super) fn new(cluster: &Cluster, phase: Option<Phase>) -> Committer {
         Committer {
             brokers: Brokers::new(cluster),
             phase,
@@ -80,6 +82,28 @@ impl Committer {
         // The brokers may have changed. A failure shows in the next attempt.
         _ = self.brokers.metadata().await;
         Err(worst)
+    }
+
+    /// Reads the current offsets of the groups, for the same topics. Also returns the worst failure of those that it lacks.
+    pub(super) async fn fetch(&mut self, groups: &GroupOffsets) -> (GroupOffsets, Option<Failure>) {
+        let groups: Vec<Group<'_>> = groups.iter().collect();
+        let mut failures = Vec::new();
+        let by_broker = self.coordinators(&groups, &mut failures).await;
+        let mut calls = Vec::new();
+        for link in self.brokers.links() {
+            calls.extend(by_broker.get(&link.id()).map(|groups| fetch_on(link, groups)));
+        }
+        let mut found = GroupOffsets::new();
+        for result in join_all(calls).await.into_iter().flatten() {
+            match result {
+                Ok((group, topics)) => _ = found.insert(group, topics),
+                Err(failure) => failures.push(failure),
+            }
+        }
+        if !failures.is_empty() {
+            _ = self.brokers.metadata().await;
+        }
+        (found, failures.into_iter().max_by_key(|it| matches!(it, Failure::Fatal(_))))
     }
 
     /// Returns the groups by coordinator. Every other group adds a failure.
@@ -128,10 +152,54 @@ impl Committer {
     }
 }
 
+async fn fetch_on(link: &mut Link, groups: &[Group<'_>]) -> Vec<Attempt<(String, Topics)>> {
+    let wanted = |(id, topics): &Group<'_>| {
+        let topics = topics.iter().map(|(name, partitions)| OffsetFetchRequestTopics {
+            name: name.clone(),
+            partition_indexes: partitions.keys().copied().collect(),
+            ..Default::default()
+        });
+        OffsetFetchRequestGroup {
+            group_id: (*id).clone(),
+            member_id: None,
+            member_epoch: -1,
+            topics: Some(topics.collect()),
+        }
+    };
+    let mut results = Vec::new();
+    for groups in groups.chunks(PIPELINED) {
+        let request =
+            OffsetFetchRequest { groups: groups.iter().map(wanted).collect(), ..Default::default() };
+        match link.call(VERSION..=VERSION, &request, TIMEOUT).await {
+            Ok(response) => results.extend(response.groups.into_iter().map(fetched)),
+            Err(failure) => {
+                results.push(Err(failure));
+                break;
+            }
+        }
+    }
+    results
+}
+
+fn fetched(group: OffsetFetchResponseGroup) -> Attempt<(String, Topics)> {
+    let code = error_code(group.error_code);
+    if !matches!(code, ErrorCode::None | ErrorCode::GroupIdNotFound) {
+        return Err(rejected(format!("fetch the offsets of group {}", group.group_id), code, None, ACL));
+    }
+    let mut topics = Topics::new();
+    for topic in group.topics {
+        let committed = topic.partitions.iter().filter(|it| it.error_code == 0 && it.committed_offset >= 0);
+        let offsets = committed
+            .map(|it| (it.partition_index, GroupOffset::new(it.committed_offset, -1, String::new())));
+        topics.insert(topic.name, offsets.collect());
+    }
+    Ok((group.group_id, topics))
+}
+
 async fn call(
     connection: &Connection,
     (group, topics): Group<'_>,
-    phase: Phase,
+    phase: Option<Phase>,
 ) -> Result<OffsetCommitResponse, CallError> {
     let partition = |(index, it): (&i32, &GroupOffset)| OffsetCommitRequestPartition {
         partition_index: *index,
@@ -146,7 +214,7 @@ async fn call(
     });
     let request = OffsetCommitRequest {
         group_id: group.clone(),
-        generation_id_or_member_epoch: ottla_import::command::commit_generation(phase),
+        generation_id_or_member_epoch: phase.map_or(-1, ottla_import::command::commit_generation),
         topics: topics.collect(),
         ..Default::default()
     };
@@ -157,7 +225,7 @@ async fn call(
 async fn commit_on<'a>(
     link: &mut Link,
     groups: &[Group<'a>],
-    phase: Phase,
+    phase: Option<Phase>,
 ) -> Vec<(Group<'a>, Attempt<bool>)> {
     let mut results = Vec::new();
     for groups in groups.chunks(PIPELINED) {

@@ -130,11 +130,7 @@ mod tests {
     fn planned(configs: &str, has_tier: bool) -> String {
         let pairs = configs.split(' ').filter_map(|pair| pair.split_once('='));
         let configs: BTreeMap<_, _> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let plan = plan(
-            &SourceTopic { replication_factor: 3, configs: configs.clone(), ..Default::default() },
-            2,
-            has_tier,
-        );
+        let plan = plan(&SourceTopic::new(uuid::Uuid::nil(), 1, 3, configs.clone()), 2, has_tier);
         let changed = configs.iter().filter(|(key, value)| plan.configs.get(*key) != Some(value));
         assert_eq!((plan.replication_factor, plan.notes.len()), (2, 1 + changed.count()));
         plan.configs.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
@@ -165,7 +161,7 @@ mod tests {
             pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
         let kept = |configs: &str, broker: &str| {
-            let mut plan = plan(&SourceTopic { configs: pairs(configs), ..Default::default() }, 1, false);
+            let mut plan = plan(&SourceTopic::new(uuid::Uuid::nil(), 1, 1, pairs(configs)), 1, false);
             keep_records(&mut plan, &pairs(broker));
             plan.configs
         };

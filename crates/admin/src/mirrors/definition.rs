@@ -2,10 +2,13 @@
 
 use ottla_base::uuid_text;
 use ottla_config::topic::mirror as keys;
+pub(super) use ottla_import::mirror::owner;
+pub(super) use ottla_import::mirror::records::{ReleaseOptions, ReleaseRequest};
 use ottla_import::{ImportState, Phase};
 use serde::{Deserialize, Serialize};
 
-use crate::capture::{SCHEMAS_TOPIC, TopicFilter};
+use crate::capture::TopicFilter;
+use crate::schemas::DEFAULT_TOPIC as SCHEMAS_TOPIC;
 use crate::{Error, Result};
 
 /// A setting has at most 32,767 bytes, and a topic's name 249.
@@ -49,29 +52,39 @@ pub(super) struct Target {
     pub(super) release: Option<ReleaseRequest>,
 }
 
-/// How the topics of a mirror are released.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+/// Some of a mirror's topics.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ReleaseOptions {
-    /// Keeps everything that was copied, instead of going back to the last point. Transactions may then be partial.
-    pub latest: bool,
-    /// Leaves the offsets of groups that have members as they are, instead of refusing.
-    pub skip_active_groups: bool,
+pub struct Selection {
+    /// Comma-separated regular expressions of the topics. `None` selects all that the mirror has.
+    pub topics: Option<String>,
+    /// The same for the topics to leave out.
+    pub exclude: Option<String>,
 }
 
-/// A request to release the topics. The agent decides on each ID once.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct ReleaseRequest {
-    pub(super) id: String,
-    pub(super) options: ReleaseOptions,
-    pub(super) is_promotion: bool,
-}
+impl Selection {
+    /// Creates a selection.
+    pub fn new(topics: Option<String>, exclude: Option<String>) -> Selection {
+        Selection { topics, exclude }
+    }
 
-impl ReleaseRequest {
-    pub(super) fn new(options: ReleaseOptions, is_promotion: bool) -> ReleaseRequest {
-        ReleaseRequest { id: uuid_text::encode(&uuid_text::random()), options, is_promotion }
+    pub(super) fn of(request: &ReleaseRequest) -> Selection {
+        Selection::new(request.topics.clone(), request.exclude.clone())
+    }
+
+    pub(super) fn is_all(&self) -> bool {
+        self.topics.is_none() && self.exclude.is_none()
+    }
+
+    pub(super) fn filter(&self) -> Result<TopicFilter> {
+        TopicFilter::new(Some(self.topics.as_deref().unwrap_or(".*")), self.exclude.as_deref())
+    }
+
+    /// Returns a new request to release these topics.
+    pub(super) fn request(&self, options: ReleaseOptions, is_promotion: bool) -> ReleaseRequest {
+        let Selection { topics, exclude } = self.clone();
+        let id = uuid_text::encode(&uuid_text::random());
+        ReleaseRequest { id, options, is_promotion, topics, exclude, is_partial: false }
     }
 }
 
@@ -138,18 +151,14 @@ impl Definition {
     /// Returns whether an agent that runs with this definition can go on with `other`.
     pub(super) fn is_same_work(&self, other: &Definition) -> bool {
         let work = |it: &Definition| it.target.as_ref().map(|target| (target.paused, target.release.clone()));
-        self.source_config == other.source_config && work(self) == work(other)
+        let has_same_topics = self.topics == other.topics && self.exclude == other.exclude;
+        has_same_topics && self.source_config == other.source_config && work(self) == work(other)
     }
 }
 
 /// Returns the name of a mirror's own topic.
 pub(super) fn topic_name(mirror: &str) -> String {
     format!("{}{mirror}", keys::TOPIC_PREFIX)
-}
-
-/// Returns the owner in the import state of a mirror's topics.
-pub(super) fn owner(mirror: &str) -> String {
-    format!("mirror.{mirror}")
 }
 
 #[cfg(test)]
@@ -162,7 +171,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_target_is_not_the_default() {
-        let release = Some(ReleaseRequest::new(ReleaseOptions::default(), true));
+        let release = Some(Selection::default().request(ReleaseOptions::default(), true));
         let target = Target { paused: true, release, ..Target::default() };
         assert_eq!(with(keys::TARGET, &target.text()).target().unwrap(), &target);
         assert_eq!(with(keys::SOURCE, "a:1").target().unwrap(), &Target::default());
@@ -179,7 +188,7 @@ mod tests {
         assert_eq!(reserved, [true, false, false]);
         assert!(with(keys::TARGET, "unreadable").reserves("orders", std::iter::empty()));
 
-        let release = Some(ReleaseRequest::new(ReleaseOptions::default(), false));
+        let release = Some(Selection::default().request(ReleaseOptions::default(), false));
         let requested = with(keys::TARGET, &Target { release, ..Target::default() }.text());
         let states =
             [(Phase::Copying, "mirror.dr"), (Phase::Frozen, "mirror.dr"), (Phase::Copying, "mirror.other")];
@@ -210,5 +219,6 @@ mod tests {
         assert!(plain.is_same_work(&with(keys::TARGET, r#"{"denied_before":[]}"#)));
         assert!(!plain.is_same_work(&with(keys::TARGET, r#"{"paused":true}"#)));
         assert!(!plain.is_same_work(&with(keys::SOURCE_CONFIG, "a=b")));
+        assert!(!plain.is_same_work(&with(keys::EXCLUDE, "a")));
     }
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ottla_import::mirror::releasable;
 use ottla_import::{ImportState, Phase, STATE_KEY};
 use tokio::time::{sleep, timeout};
 
-use super::definition::{ReleaseOptions, ReleaseRequest, Target, owner};
-use super::plan::{self, FailoverPlan, Topics};
+use super::definition::{ReleaseOptions, ReleaseRequest, Selection, Target, owner};
+use super::plan::{self, FailoverPlan, Planned, Planner};
 use super::records::{RecordedPoint, Release, State, Status};
 use super::{Mirror, POLL_INTERVAL, Progress};
 use crate::import::Destination;
@@ -27,47 +28,63 @@ impl Mirror {
     }
 }
 
-impl Release {
-    /// Names a released topic that a later promotion or failback has made read-only again.
-    pub(super) fn superseded(&self, topics: &Topics) -> Option<String> {
-        self.at.copies.keys().find_map(|name| {
-            let state = topics.get(name)?.state.as_ref().filter(|state| state.phase < Phase::Copying)?;
-            Some(format!("topic {name} is {} for {}", state.phase, state.owner))
-        })
-    }
-}
-
 impl Admin {
     /// Returns what a failover would do now, or `None` if the release has begun already. It does not contact the source.
     pub async fn plan_failover(&self, name: &str, options: ReleaseOptions) -> Result<Option<FailoverPlan>> {
-        let (mirror, owner) = (self.mirror(name).await?, owner(name));
+        self.plan_failover_of(name, &Selection::default(), options).await
+    }
+
+    /// Like [`Admin::plan_failover`], for some of the topics.
+    pub async fn plan_failover_of(
+        &self,
+        name: &str,
+        selection: &Selection,
+        options: ReleaseOptions,
+    ) -> Result<Option<FailoverPlan>> {
+        let mirror = self.mirror(name).await?;
         let status = mirror.status().await?;
+        let Some(planned) = self.plan_release(&mirror, &status, selection, options).await? else {
+            return Ok(None);
+        };
+        let target = mirror.definition.target().cloned().unwrap_or_default();
+        let recorded = if target.recopied.is_empty() { None } else { mirror.point(&status).await? };
+        let is_in_no_point = |name: &String| {
+            recorded
+                .as_ref()
+                .is_none_or(|it| !it.copies.contains_key(name) && status.topics.contains_key(name))
+        };
+        let mut plan = FailoverPlan::new(&status, planned);
+        plan.incomplete = target.recopied;
+        plan.incomplete.retain(|name| {
+            !plan.remaining.contains(name) && (target.offsets_pending || is_in_no_point(name))
+        });
+        Ok(Some(plan))
+    }
+
+    /// Returns `None` if a release has begun already.
+    pub(super) async fn plan_release(
+        &self,
+        mirror: &Mirror,
+        status: &Status,
+        selection: &Selection,
+        options: ReleaseOptions,
+    ) -> Result<Option<Planned>> {
         if status.release_offset.is_some() {
             return Ok(None);
         }
-        let (recorded, destination) =
-            (mirror.point(&status).await?, Destination::connect(&self.cluster).await?);
-        let copies = plan::releasable(destination.topics().await?, &owner);
-        let reports = plan::inspect(&destination, &copies, &owner).await?;
-        match FailoverPlan::new(&status, recorded.as_ref(), &copies, &reports, options.latest) {
-            Ok(mut plan) => {
-                let target = mirror.definition.target().cloned().unwrap_or_default();
-                let is_incomplete = |name: &&String| {
-                    target.offsets_pending
-                        || recorded.as_ref().is_none_or(|it| {
-                            !it.copies.contains_key(*name) && status.topics.contains_key(*name)
-                        })
-                };
-                plan.incomplete = target.recopied.iter().filter(is_incomplete).cloned().collect();
-                plan.find_groups(self, &destination).await.map(|()| Some(plan))
-            }
+        let owner = owner(&mirror.definition.name);
+        let recorded = mirror.point(status).await?;
+        let destination = Destination::connect(&self.cluster).await?;
+        let topics = plan::topics(&destination, |name| status.topics.contains_key(name)).await?;
+        let planner = Planner { admin: self, destination: &destination, status, recorded: recorded.as_ref() };
+        match planner.plan(releasable(topics, &owner), selection, options.latest).await? {
             Err(_) if mirror.status().await?.release_offset.is_some() => Ok(None),
-            Err(error) => Err(error),
+            planned => planned.map(Some),
         }
     }
 
     /// Releases the mirror's topics without the source, and returns their names once they are writable. If a release has begun
-    /// already, it waits for that one.
+    /// already, it waits for that one. A copy that is offline stays read-only, and the mirror keeps it for a later failover.
     pub async fn failover(
         &self,
         name: &str,
@@ -75,12 +92,25 @@ impl Admin {
         limit: Duration,
         progress: Progress<'_>,
     ) -> Result<Vec<String>> {
-        let release = self
-            .release_mirror(&self.mirror(name).await?, ReleaseRequest::new(options, false), limit, progress)
-            .await?;
-        Ok(release.at.copies.into_keys().collect())
+        self.failover_of(name, &Selection::default(), options, limit, progress).await
     }
 
+    /// Like [`Admin::failover`], for some of the topics. The mirror goes on with the others.
+    pub async fn failover_of(
+        &self,
+        name: &str,
+        selection: &Selection,
+        options: ReleaseOptions,
+        limit: Duration,
+        progress: Progress<'_>,
+    ) -> Result<Vec<String>> {
+        let filter = selection.filter()?;
+        let request = selection.request(options, false);
+        let release = self.release_mirror(&self.mirror(name).await?, request, limit, progress).await?;
+        Ok(release.at.copies.into_keys().filter(|name| filter.matches(name)).collect())
+    }
+
+    /// Returns the record of the release, which includes the earlier partial ones.
     pub(super) async fn release_mirror(
         &self,
         mirror: &Mirror,
@@ -88,7 +118,8 @@ impl Admin {
         limit: Duration,
         progress: Progress<'_>,
     ) -> Result<Release> {
-        let (name, id) = (&mirror.definition.name, request.id.clone());
+        let name = &mirror.definition.name;
+        let id = request.id.clone();
         let had_stopped = mirror.status().await?.state == State::Stopped;
         if !had_stopped {
             self.set_target(name, &Target { release: Some(request), ..mirror.definition.target()?.clone() })
@@ -102,16 +133,18 @@ impl Admin {
                 shown = status.problem.clone();
                 progress(shown.as_deref().unwrap_or_default());
             }
-            Ok((status.state == State::Stopped).then(|| Ok(status.clone())))
+            let is_done = status.state == State::Stopped || status.finished.as_ref() == Some(&id);
+            Ok(is_done.then(|| Ok(status.clone())))
         });
         let status = outcome.await.map_err(|why| {
             Error::failed(format!(
                 "{why}\n    next: the brokers keep trying; run the command again to wait for them"
             ))
         })??;
-        let release = mirror.release(&status).await?;
-        let release =
-            release.ok_or_else(|| Error::failed(format!("the mirror {name} has no release record")))?;
+        let offset = status.release_offset.or(status.released_offset);
+        let offset =
+            offset.ok_or_else(|| Error::failed(format!("the mirror {name} has no release record")))?;
+        let release: Release = mirror.log.record(offset).await?;
         if had_stopped
             && let Some(why) = release.superseded(&Destination::connect(&self.cluster).await?.topics().await?)
         {
@@ -121,7 +154,9 @@ impl Admin {
                  cluster has none of the later records"
             )));
         }
-        self.remove_source_config(name).await?;
+        if status.state == State::Stopped {
+            self.remove_source_config(name).await?;
+        }
         for node in self.cluster.nodes() {
             let _ = timeout(METADATA_TIMEOUT, self.await_writable(node.id, &release)).await;
         }

@@ -1,23 +1,17 @@
 //! Reads the offsets of all groups of a cluster, and lowers them before a truncation.
 
 use ottla_client::TopicPartition;
+use ottla_import::PartitionId;
+pub(super) use ottla_import::mirror::Group;
 
 use crate::{Admin, Error, ErrorCode, GroupType, Offsets, Result, TopicIndex, all_ok};
 
-#[derive(Debug, Clone)]
-pub(super) struct Group {
-    pub(super) id: String,
-    pub(super) kind: GroupType,
-    pub(super) has_members: bool,
-    pub(super) offsets: Offsets,
+pub(super) fn partition_id(at: &TopicPartition) -> PartitionId {
+    PartitionId::new(at.topic.clone(), at.partition)
 }
 
-impl Group {
-    /// Keeps only the offsets that are above their limits, and sets them to those.
-    pub(super) fn lower(&mut self, limit: impl Fn(&TopicPartition) -> Option<i64>) {
-        self.offsets
-            .retain(|at, offset| limit(at).is_some_and(|limit| std::mem::replace(offset, limit) > limit));
-    }
+pub(super) fn topic_partition(id: &PartitionId) -> TopicPartition {
+    TopicPartition::new(id.topic.clone(), id.index)
 }
 
 /// Commits the lowered offsets of the groups without members. A failure does not keep it from the other groups.
@@ -26,10 +20,10 @@ pub(super) async fn commit(admin: &Admin, groups: &[Group]) -> Result<()> {
         return Ok(());
     }
     let (index, mut failures) = (admin.topic_index().await?, Vec::new());
-    for Group { id, kind, offsets, has_members } in groups {
-        if !has_members
-            && let Err(why) = admin.alter_group_offsets(*kind, id, offsets, &index).await.and_then(all_ok)
-        {
+    for Group { id, is_share, offsets, .. } in groups.iter().filter(|group| !group.has_members) {
+        let kind = if *is_share { GroupType::Share } else { GroupType::Classic };
+        let offsets: Offsets = offsets.iter().map(|(id, offset)| (topic_partition(id), *offset)).collect();
+        if let Err(why) = admin.alter_group_offsets(kind, id, &offsets, &index).await.and_then(all_ok) {
             failures.push(format!("failed to lower the offsets of the group {id}: {why}"));
         }
     }
@@ -67,7 +61,10 @@ async fn each(admin: &Admin, topics: &TopicIndex) -> Result<Vec<Result<Group>>> 
             {
                 let has_members =
                     listed.get(&id).is_some_and(|it| !["Empty", "Dead"].contains(&it.group_state.as_str()));
-                groups.push(found.map(|found| Group { id, kind, has_members, offsets: found.offsets }));
+                groups.push(found.map(|found| {
+                    let offsets = found.offsets.iter().map(|(at, offset)| (partition_id(at), *offset));
+                    Group { id, is_share, has_members, offsets: offsets.collect() }
+                }));
             }
         }
     }

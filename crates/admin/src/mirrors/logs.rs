@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
-use ottla_import::PartitionId;
-use ottla_import::command::{Command, Request};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
@@ -21,7 +19,6 @@ use uuid::Uuid;
 
 use super::records::{self, Record, Status};
 use crate::error::{check, only};
-use crate::import::DestinationTopic;
 use crate::{Error, Offsets, Result, by_topic};
 
 /// How long a request is repeated while leaders change, or a remote segment is loaded.
@@ -54,24 +51,8 @@ pub(super) async fn retried<T, F: Future<Output = Result<T>>>(attempt: impl Fn()
     }
 }
 
-/// Returns the same command for every partition of the topics.
-pub(super) fn to_each<'a>(
-    topics: impl IntoIterator<Item = (&'a String, &'a DestinationTopic)>,
-    owner: &str,
-    command: &Command,
-) -> Vec<(PartitionId, Request)> {
-    let mut requests = Vec::new();
-    for (name, topic) in topics {
-        let request = Request::new(topic.id, owner, command.clone());
-        requests.extend(
-            (0..topic.partitions).map(|index| (PartitionId::new(name.as_str(), index), request.clone())),
-        );
-    }
-    requests
-}
-
 /// Returns the high watermarks, or the last stable offsets. Fails unless every partition has one.
-pub(super) async fn ends(
+pub(crate) async fn ends(
     cluster: &Cluster,
     partitions: impl IntoIterator<Item = TopicPartition>,
     isolation: Isolation,
@@ -81,7 +62,7 @@ pub(super) async fn ends(
 }
 
 /// Returns the log start offsets. Fails unless every partition has one.
-pub(super) async fn starts(
+pub(crate) async fn starts(
     cluster: &Cluster,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> Result<Offsets> {
@@ -89,16 +70,7 @@ pub(super) async fn starts(
     list_offsets(cluster, wanted, Isolation::ReadUncommitted).await
 }
 
-/// Returns the offset of each partition's first record with at least the given timestamp, or -1 if it has none.
-pub(super) async fn first_since(
-    cluster: &Cluster,
-    times: impl IntoIterator<Item = (TopicPartition, i64)>,
-) -> Result<Offsets> {
-    let wanted = times.into_iter().map(|(at, time_ms)| (at, OffsetSpec::Timestamp(time_ms))).collect();
-    list_offsets(cluster, wanted, Isolation::ReadUncommitted).await
-}
-
-async fn list_offsets(
+pub(super) async fn list_offsets(
     cluster: &Cluster,
     wanted: Vec<(TopicPartition, OffsetSpec)>,
     isolation: Isolation,
@@ -163,10 +135,10 @@ fn leading_aborts(bytes: &[u8]) -> Vec<i64> {
 
 /// One partition of a cluster.
 #[derive(Clone)]
-pub(super) struct Log {
-    pub(super) cluster: Cluster,
-    pub(super) at: TopicPartition,
-    pub(super) topic_id: Uuid,
+pub(crate) struct Log {
+    pub(crate) cluster: Cluster,
+    pub(crate) at: TopicPartition,
+    pub(crate) topic_id: Uuid,
 }
 
 impl Log {
@@ -241,7 +213,7 @@ impl Log {
     }
 
     /// Returns at least one whole batch from `offset` on, which must be below the high watermark, and their end.
-    pub(super) async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<(Bytes, i64)> {
+    pub(crate) async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<(Bytes, i64)> {
         self.fetch_from(Preferred::Local, offset, max_bytes).await
     }
 

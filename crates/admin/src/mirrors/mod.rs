@@ -7,14 +7,12 @@ pub mod agent;
 mod definition;
 mod failback;
 mod failover;
-mod freeze;
-mod gaps;
 mod groups;
-mod logs;
+pub(crate) mod logs;
 mod plan;
 mod promote;
-mod recopy;
 mod records;
+mod review;
 mod saved_offsets;
 mod source_config;
 mod tail;
@@ -25,19 +23,24 @@ use std::time::Duration;
 use ottla_base::clock::now_ms;
 use ottla_client::{Properties, TaskSet, TopicPartition};
 use ottla_config::topic::mirror as keys;
+use ottla_import::mirror::{copies, releasable};
 use ottla_protocol::ErrorCode;
 use ottla_status::recovery::MirrorStatus;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-pub use definition::{Definition, ReleaseOptions};
-pub use failback::{Failback, FailbackPlan, FailbackTopic, Tail};
-pub use plan::{FailoverPlan, ReleasedTopic};
+pub use definition::{Definition, Selection};
+pub use failback::Failback;
+pub use ottla_import::mirror::failback::{FailbackPlan, FailbackTopic, Tail};
+pub use ottla_import::mirror::records::ReleaseOptions;
+pub use ottla_import::mirror::release::ReleasedTopic;
+pub use plan::FailoverPlan;
 pub use promote::{Fence, Promotion};
 pub use source_config::{ALLOWED_LOCATIONS, shown_setting};
 
 use crate::capture::TopicFilter;
 use crate::error::{check, only};
 use crate::import::Destination;
+use crate::progress::Countdown;
 use crate::{Admin, ConfigChange, ConfigResourceType, Error, NewTopic, Result};
 use definition::{Target, owner, topic_name};
 use logs::Log;
@@ -128,10 +131,18 @@ impl Mirror {
     }
 
     /// Waits for a point that has everything that the source had committed before this call.
-    async fn wait_for_point(&self, limit: Duration) -> Result<Status> {
+    async fn wait_for_point(&self, limit: Duration, progress: Progress<'_>) -> Result<Status> {
         // A point's time is the end of its survey, so only the second new point is known to have begun later.
         let (began_ms, mut seen) = (now_ms(), BTreeSet::new());
+        let mut countdown = Countdown::default();
         self.wait(limit, "recorded a new point", |status| {
+            let lag = status.topics.values().filter_map(|topic| topic.lag).fold(0, i64::saturating_add);
+            if let Some(time_left) = countdown.observe("lag", lag.unsigned_abs(), Instant::now().into_std())
+                && !time_left.is_empty()
+                && lag > 0
+            {
+                progress(&format!("waiting for the mirror to catch up: {lag} offsets to go{time_left}"));
+            }
             if status.state == State::Stopped {
                 return Err(Error::failed(format!("the mirror {} has stopped", self.definition.name)));
             } else if seen.is_empty() || status.point_ms > Some(began_ms) {
@@ -143,7 +154,7 @@ impl Mirror {
     }
 
     fn describe(&self, status: &Status) -> MirrorStatus {
-        let mut shown = status.describe(&self.definition);
+        let mut shown = records::describe(status, &self.definition);
         if status.state != State::Stopped && now_ms() - status.reported_ms > SILENCE_MS {
             shown.problem = Some(format!(
                 "the leader of {} has not recorded a status lately; its log has the cause. If the cluster has ACLs, {}",
@@ -196,13 +207,42 @@ impl Admin {
 
     /// Waits for a point that has everything that the source had committed before this call, and describes the mirror.
     pub async fn wait_for_mirror_point(&self, name: &str, limit: Duration) -> Result<MirrorStatus> {
+        self.wait_for_mirror_point_with(name, limit, &mut |_| {}).await
+    }
+
+    /// Like [`Admin::wait_for_mirror_point`], and reports the lag while it waits.
+    pub async fn wait_for_mirror_point_with(
+        &self,
+        name: &str,
+        limit: Duration,
+        progress: Progress<'_>,
+    ) -> Result<MirrorStatus> {
         let mirror = self.mirror(name).await?;
-        Ok(mirror.describe(&mirror.wait_for_point(limit).await?))
+        Ok(mirror.describe(&mirror.wait_for_point(limit, progress).await?))
+    }
+
+    /// Returns the patterns of the topics that the mirror copies.
+    pub async fn mirror_selection(&self, name: &str) -> Result<Selection> {
+        let Definition { topics, exclude, .. } = self.mirror(name).await?.definition;
+        Ok(Selection::new(topics, exclude))
+    }
+
+    /// Replaces those patterns, and returns the topics that they no longer select. Their copies are kept, and stay read-only.
+    pub async fn set_mirror_selection(&self, name: &str, selection: &Selection) -> Result<Vec<String>> {
+        let Selection { topics, exclude } = selection.clone();
+        let filter = TopicFilter::new(topics.as_deref(), exclude.as_deref())?;
+        let mirror = self.mirror(name).await?;
+        let target = mirror.unreleased_target().await?;
+        let changes =
+            vec![(keys::TOPICS, topics), (keys::EXCLUDE, exclude), (keys::TARGET, Some(target.text()))];
+        self.alter_mirror(name, changes).await?;
+        let copies = mirror.status().await?.topics.into_iter().filter(|(_, topic)| topic.id.is_some());
+        Ok(copies.map(|(name, _)| name).filter(|name| !filter.matches(name)).collect())
     }
 
     /// Creates a mirror, and returns the read-only topics of an earlier one of that name, which it continues.
     pub async fn create_mirror(&self, name: &str, mirror: &NewMirror) -> Result<Vec<String>> {
-        let copies = plan::copies(Destination::connect(&self.cluster).await?.topics().await?, &owner(name));
+        let copies = copies(Destination::connect(&self.cluster).await?.topics().await?, &owner(name));
         self.create_mirror_topic(name, mirror, None, false).await?;
         Ok(copies.into_keys().collect())
     }
@@ -289,8 +329,7 @@ impl Admin {
     /// mirror of the same name releases them.
     pub async fn delete_mirror(&self, name: &str, validate_only: bool) -> Result<Vec<String>> {
         let mirror = self.mirror(name).await?;
-        let copies =
-            plan::releasable(Destination::connect(&self.cluster).await?.topics().await?, &owner(name));
+        let copies = releasable(Destination::connect(&self.cluster).await?.topics().await?, &owner(name));
         // Without read-only topics, nothing depends on the records, so they need not be readable.
         if !copies.is_empty() {
             match mirror.status().await {

@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, Isolation, TopicPartition};
+use ottla_import::mirror::releasable;
+use ottla_import::mirror::release::check_groups;
 use ottla_import::{ImportState, Phase, Point, TopicChange};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::definition::{ReleaseOptions, ReleaseRequest, Target, owner};
+use super::definition::{ReleaseOptions, Selection, Target, owner};
 use super::groups::{self, Group};
 use super::logs::{self, Log};
-use super::records::Status;
-use super::{Mirror, Progress, plan};
+use super::records::{State, Status};
+use super::{Mirror, Progress};
 use crate::acl::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
-use crate::capture::{RETENTION_KEYS, SourceTopic, copied_settings};
+use crate::capture::{RETENTION_KEYS, SourceTopic, TopicFilter, copied_settings};
 use crate::import::Destination;
-use crate::{Admin, Error, ErrorKind, GroupType, Offsets, Result, TopicIndex};
+use crate::{Admin, Error, ErrorKind, Offsets, Result, TopicIndex};
 
 /// How long a source that may still be written must stay unchanged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
@@ -53,6 +55,8 @@ struct Source {
     owner: String,
     /// `None` if the source is not Ottla.
     importing: Option<Destination>,
+    /// The topics of this promotion.
+    selected: TopicFilter,
 }
 
 fn denial(topic: &str) -> (ResourcePattern, Entry) {
@@ -90,10 +94,22 @@ impl Fence {
 
 impl Source {
     /// Fails unless `cluster` is the one that the mirror copies.
-    async fn of(mirror: &Mirror, status: &Status, cluster: &Cluster) -> Result<Source> {
+    async fn of(
+        mirror: &Mirror,
+        status: &Status,
+        cluster: &Cluster,
+        selection: &Selection,
+    ) -> Result<Source> {
         let name = &mirror.definition.name;
         match status.source_cluster.as_ref().or(mirror.definition.target()?.source_cluster.as_ref()) {
-            Some(id) if *id == cluster.cluster_id() => Source::new(name, cluster).await,
+            Some(id) if *id == cluster.cluster_id() => {
+                let mut source = Source::new(name, cluster, selection).await?;
+                // An earlier release has dealt with these. Without patterns, they are no longer meant.
+                if selection.topics.is_none() {
+                    source.selected = source.selected.without(status.released.clone());
+                }
+                Ok(source)
+            }
             Some(id) => Err(Error::failed(format!(
                 "the mirror {name} copies the cluster {id}, but the source's address leads to {}",
                 cluster.cluster_id()
@@ -104,20 +120,28 @@ impl Source {
         }
     }
 
-    async fn new(name: &str, cluster: &Cluster) -> Result<Source> {
+    async fn new(name: &str, cluster: &Cluster, selection: &Selection) -> Result<Source> {
         // A failed request must not lead to a weaker fence.
         let importing = match Destination::connect(cluster).await {
             Err(error) if error.kind() == crate::ErrorKind::Failed => None,
             connected => Some(connected?),
         };
-        Ok(Source { admin: Admin::new(cluster), owner: owner(name), importing })
+        Ok(Source {
+            admin: Admin::new(cluster),
+            owner: owner(name),
+            importing,
+            selected: selection.filter()?,
+        })
     }
 
-    /// Returns the source's topics, and the names of those that the mirror selects.
+    /// Returns the source's topics, and the names of those that both the mirror and the promotion select.
     async fn topics(&self, mirror: &Mirror) -> Result<(TopicIndex, Vec<String>)> {
         let (metadata, filter) = (self.admin.cluster.metadata(None).await?, mirror.definition.filter()?);
-        let names =
-            metadata.topics.iter().filter_map(|topic| topic.name.clone()).filter(|name| filter.matches(name));
+        let names = metadata
+            .topics
+            .iter()
+            .filter_map(|topic| topic.name.clone())
+            .filter(|name| filter.matches(name) && self.selected.matches(name));
         Ok((TopicIndex::of(&metadata), names.collect()))
     }
 
@@ -195,8 +219,9 @@ fn uncovered(point: &Point, ends: &Offsets, groups: &[Group]) -> Option<String> 
             return Some(format!("the last point lacks records of {at}"));
         }
     }
-    for group in groups.iter().filter(|group| group.kind != GroupType::Share) {
-        for (at, offset) in &group.offsets {
+    for group in groups.iter().filter(|group| !group.is_share) {
+        for (id, offset) in &group.offsets {
+            let at = &groups::topic_partition(id);
             let Some(end) = ends.get(at) else { continue };
             let copied =
                 point.groups.get(&group.id).and_then(|topics| topics.get(&*at.topic)?.get(&at.partition));
@@ -208,17 +233,29 @@ fn uncovered(point: &Point, ends: &Offsets, groups: &[Group]) -> Option<String> 
     None
 }
 
-fn check_topics(status: &Status) -> Result<()> {
-    status.topic_problem().map_or(Ok(()), |why| {
-        Err(Error::failed(format!("a promotion would lose records of the topic {why}")))
+fn check_topics(status: &Status, source: &Source) -> Result<()> {
+    status.topic_problem(&|name| source.selected.matches(name)).map_or(Ok(()), |why| {
+        Err(Error::failed(format!(
+            "a promotion would lose records of the topic {why}\n    next: correct that, or leave the topic out with --exclude"
+        )))
     })
 }
 
 impl Admin {
     /// Returns how a promotion fences the source, and what is fenced now.
     pub async fn describe_fence(&self, name: &str, source: &Cluster) -> Result<Fence> {
+        self.describe_fence_of(name, &Selection::default(), source).await
+    }
+
+    /// Like [`Admin::describe_fence`], for some of the topics.
+    pub async fn describe_fence_of(
+        &self,
+        name: &str,
+        selection: &Selection,
+        source: &Cluster,
+    ) -> Result<Fence> {
         let mirror = self.mirror(name).await?;
-        let source = Source::of(&mirror, &mirror.status().await?, source).await?;
+        let source = Source::of(&mirror, &mirror.status().await?, source, selection).await?;
         source.describe(&source.topics(&mirror).await?.1).await
     }
 
@@ -231,40 +268,50 @@ impl Admin {
         limit: Duration,
         progress: Progress<'_>,
     ) -> Result<Promotion> {
-        let (mut mirror, until) = (self.mirror(name).await?, Instant::now() + limit);
-        let (status, options) =
-            (mirror.status().await?, ReleaseOptions { latest: false, skip_active_groups });
-        let source = Source::of(&mirror, &status, source).await?;
+        self.promote_of(name, &Selection::default(), source, skip_active_groups, limit, progress).await
+    }
+
+    /// Like [`Admin::promote`], for some of the topics. The mirror goes on with the others.
+    pub async fn promote_of(
+        &self,
+        name: &str,
+        selection: &Selection,
+        source: &Cluster,
+        skip_active_groups: bool,
+        limit: Duration,
+        progress: Progress<'_>,
+    ) -> Result<Promotion> {
+        let until = Instant::now() + limit;
+        let mut options = ReleaseOptions::default();
+        options.skip_active_groups = skip_active_groups;
+        let mut mirror = self.mirror(name).await?;
+        let status = mirror.status().await?;
+        let mut source = Source::of(&mirror, &status, source, selection).await?;
         let target = mirror.definition.target()?;
         let begun = mirror.release(&status).await?.map(|release| release.request);
-        let begun = begun.as_ref().or(status.open_request(target.release.as_ref()));
-        if begun.is_some_and(|request| !request.is_promotion) {
-            return Err(Error::failed(format!(
-                "the mirror {name} was failed over, so it cannot be promoted\n    next: ottla mirror failback saves what only the \
-                 source has, and makes it follow this cluster"
-            )));
-        } else if begun.is_none() {
-            if target.offsets_pending {
+        match begun.as_ref().or(status.open_request(target.release.as_ref())) {
+            Some(request) if !request.is_promotion => {
                 return Err(Error::failed(format!(
-                    "the failback has not committed the groups' offsets in the topics that it copies again\n    next: run \
-                     ottla mirror failback {name} again, with the same --save-tail"
-                )));
-            } else if target.paused {
-                return Err(Error::failed(format!(
-                    "the mirror {name} is paused\n    next: ottla mirror resume {name}"
+                    "the mirror {name} was failed over, so it cannot be promoted\n    next: ottla mirror failback saves what only \
+                     the source has, and makes it follow this cluster"
                 )));
             }
-            // Producers are stopped only for a mirror that works.
-            check_topics(&mirror.wait_for_point(limit).await?)?;
-            if let Some(mut plan) = self.plan_failover(name, options).await? {
-                // The destination's own groups may be beyond this point, but a promotion ends at a later one.
-                plan.active_groups.retain(|group| plan.at.point.groups.contains_key(group));
-                plan.check_groups(options)?;
+            // A request for other topics would release them although they are not fenced.
+            Some(request) if status.state != State::Stopped && Selection::of(request) != *selection => {
+                return Err(Error::failed(format!(
+                    "the mirror {name} is releasing other topics\n    next: run that command again, and then this one"
+                )));
             }
-            self.catch_up(&mut mirror, &source, until, progress).await?;
+            Some(_) => {}
+            None => {
+                let selected = source.selected.clone();
+                source.selected = selected.clone().without(status.released.clone());
+                self.check_promotion(&mirror, &source, (selection, options), limit, progress).await?;
+                self.catch_up(&mut mirror, &source, until, progress).await?;
+                source.selected = selected;
+            }
         }
-        let release =
-            self.release_mirror(&mirror, ReleaseRequest::new(options, true), limit, progress).await?;
+        let release = self.release_mirror(&mirror, selection.request(options, true), limit, progress).await?;
         let (index, names) = source.topics(&mirror).await?;
         let point = &release.at.point;
         let released = |at: &TopicPartition| {
@@ -276,10 +323,47 @@ impl Admin {
         };
         let missed = source.written(&index, &names, &released).await?;
         Ok(Promotion {
-            topics: release.at.copies.into_keys().collect(),
+            topics: release.at.copies.into_keys().filter(|name| source.selected.matches(name)).collect(),
             fence: source.describe(&names).await?,
             missed,
         })
+    }
+
+    /// Fails unless the mirror works, because the source's producers must not be stopped in vain.
+    async fn check_promotion(
+        &self,
+        mirror: &Mirror,
+        source: &Source,
+        (selection, options): (&Selection, ReleaseOptions),
+        limit: Duration,
+        progress: Progress<'_>,
+    ) -> Result<()> {
+        let name = &mirror.definition.name;
+        let target = mirror.definition.target()?;
+        if target.offsets_pending {
+            return Err(Error::failed(format!(
+                "the failback has not committed the groups' offsets in the topics that it copies again\n    next: run \
+                 ottla mirror failback {name} again, with the same --save-tail"
+            )));
+        } else if target.paused {
+            return Err(Error::failed(format!(
+                "the mirror {name} is paused\n    next: ottla mirror resume {name}"
+            )));
+        }
+        let status = mirror.wait_for_point(limit, progress).await?;
+        check_topics(&status, source)?;
+        let Some(mut planned) = self.plan_release(mirror, &status, selection, options).await? else {
+            return Ok(());
+        };
+        if let Some((_, why)) = planned.scope.offline.first_key_value() {
+            return Err(Error::failed(format!(
+                "{why}\n    next: start its brokers, or leave it out with --exclude"
+            )));
+        }
+        // The destination's own groups may be beyond this point, but a promotion ends at a later one.
+        let plan = &mut planned.plan;
+        plan.active_groups.retain(|group| plan.at.point.groups.contains_key(group));
+        Ok(check_groups(&plan.active_groups, options)?)
     }
 
     /// Fences the source's topics, and returns once a recorded point has all that they hold.
@@ -297,9 +381,10 @@ impl Admin {
             let began = Instant::now();
             let stable = logs::ends(cluster, partitions(&index, &names), Isolation::ReadCommitted).await?;
             let groups = groups::all(&source.admin, &index).await?;
-            let status =
-                mirror.wait_for_point(until.saturating_duration_since(began).max(QUIET_TIME)).await?;
-            check_topics(&status)?;
+            let status = mirror
+                .wait_for_point(until.saturating_duration_since(began).max(QUIET_TIME), progress)
+                .await?;
+            check_topics(&status, source)?;
             let point = mirror.point(&status).await?.unwrap_or_default().point;
             if !is_fenced {
                 sleep(QUIET_TIME.saturating_sub(began.elapsed())).await;
@@ -332,7 +417,7 @@ impl Admin {
         let destination = Destination::connect(&self.cluster).await?;
         let copies = destination.topics().await?;
         for (name, entries) in source.admin.describe_topic_configs(names, Some(&RETENTION_KEYS)).await? {
-            let topic = SourceTopic { configs: copied_settings(entries?), ..SourceTopic::default() };
+            let topic = SourceTopic::new(uuid::Uuid::nil(), 1, 1, copied_settings(entries?));
             let (wanted, copy) = (destination.plan_mirrored(&topic).configs, copies.get(&name));
             let differs = |key: &&str| copy.is_none_or(|copy| copy.configs.get(*key) != wanted.get(*key));
             if let Some(key) = RETENTION_KEYS.into_iter().find(differs) {
@@ -354,8 +439,13 @@ impl Admin {
         let fence = source.describe(names).await?;
         let target = mirror.definition.target()?;
         if fence.is_acl && target.denied_before.is_none() && !fence.open.is_empty() {
-            let target =
-                Target { denied_before: Some(fence.fenced.iter().cloned().collect()), ..target.clone() };
+            // A later promotion of other topics does not record them again.
+            let filter = mirror.definition.filter()?;
+            let metadata = source.admin.cluster.metadata(None).await?.topics.into_iter();
+            let all: Vec<String> =
+                metadata.filter_map(|it| it.name).filter(|it| filter.matches(it)).collect();
+            let denied_before = Some(source.describe(&all).await?.fenced.into_iter().collect());
+            let target = Target { denied_before, ..target.clone() };
             self.set_target(&mirror.definition.name, &target).await?;
             mirror.definition.set_target(target);
         }
@@ -381,23 +471,42 @@ impl Admin {
     /// Lets producers write to the source again after a promotion, and returns the topics. If the promotion has succeeded, both
     /// clusters are writable afterwards. With `validate_only` it changes nothing.
     pub async fn unfence(&self, name: &str, source: &Cluster, validate_only: bool) -> Result<Vec<String>> {
+        self.unfence_of(name, &Selection::default(), source, validate_only).await
+    }
+
+    /// Like [`Admin::unfence`], for some of the topics. While the mirror runs, those that it has released already stay fenced
+    /// unless `topics` names them.
+    pub async fn unfence_of(
+        &self,
+        name: &str,
+        selection: &Selection,
+        source: &Cluster,
+        validate_only: bool,
+    ) -> Result<Vec<String>> {
+        let mut is_complete = selection.is_all();
         // Without the destination, the source is given as both. Its own mirror of that name has the other direction.
         let is_source = source.cluster_id() == self.cluster.cluster_id();
         let (source, before) = match self.find_mirror(name).await?.filter(|_| !is_source) {
             Some(mirror) => {
-                let (status, target) = (mirror.status().await?, mirror.definition.target()?);
+                let mut status = mirror.status().await?;
+                let target = mirror.definition.target()?;
+                if status.state == State::Stopped {
+                    status.released.clear();
+                }
+                is_complete &= status.released.is_empty();
                 if status.open_request(target.release.as_ref()).is_some() {
                     mirror.unreleased_target().await?;
                 }
                 (
-                    Source::of(&mirror, &status, source).await?,
+                    Source::of(&mirror, &status, source, selection).await?,
                     Some((target.clone(), mirror.definition.filter()?)),
                 )
             }
-            None => (Source::new(name, source).await?, None),
+            None => (Source::new(name, source, selection).await?, None),
         };
         let metadata = source.admin.cluster.metadata(None).await?;
         let mut names: Vec<String> = metadata.topics.iter().filter_map(|topic| topic.name.clone()).collect();
+        names.retain(|name| source.selected.matches(name));
         if source.importing.is_none() {
             let Some((target, filter)) = &before else {
                 return Err(Error::failed(format!(
@@ -411,7 +520,7 @@ impl Admin {
         }
         let (index, fenced) = (TopicIndex::of(&metadata), source.describe(&names).await?.fenced);
         if let Some(importing) = source.importing.as_ref().filter(|_| fenced.is_empty())
-            && let Some(topic) = plan::releasable(importing.topics().await?, &source.owner).keys().next()
+            && let Some(topic) = releasable(importing.topics().await?, &source.owner).keys().next()
         {
             return Err(Error::failed(format!(
                 "nothing is fenced, but {topic} is read-only for the mirror or its failback\n    next: if the other cluster is lost, run ottla \
@@ -422,7 +531,7 @@ impl Admin {
             source.set(topic, &index, false).await?;
         }
         if let Some((target, _)) =
-            before.filter(|(target, _)| target.denied_before.is_some() && !validate_only)
+            before.filter(|(target, _)| target.denied_before.is_some() && is_complete && !validate_only)
         {
             self.set_target(name, &Target { denied_before: None, ..target }).await?;
         }
@@ -463,9 +572,8 @@ mod tests {
         let group = |id: &str, offset| {
             [Group {
                 id: id.to_owned(),
-                kind: GroupType::Classic,
-                has_members: false,
-                offsets: offsets(0, offset),
+                offsets: [(ottla_import::PartitionId::new("t", 0), offset)].into(),
+                ..Group::default()
             }]
         };
         assert_eq!(uncovered(&point, &offsets(0, 9), &group("g", 5)), None);

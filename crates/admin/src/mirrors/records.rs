@@ -1,14 +1,12 @@
 //! The records of a mirror's topic. `docs/formats/mirror.md` describes them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use ottla_import::Point;
+pub(super) use ottla_import::mirror::records::{RecordedPoint, Release, State, Status, TopicStatus};
 use ottla_records::{Batch, BatchBuilder, Compression, Decompressor, NewRecord};
 use ottla_status::recovery::{MirrorStatus, MirroredTopic};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::definition::{Definition, ReleaseRequest};
+use super::definition::Definition;
 use crate::{Error, Result};
 
 const VERSION: u32 = 1;
@@ -26,82 +24,6 @@ struct Versioned<T> {
     value: T,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum State {
-    #[default]
-    Starting,
-    Mirroring,
-    Paused,
-    Stopping,
-    Stopped,
-    Failed,
-}
-
-impl State {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            State::Starting => "starting",
-            State::Mirroring => "mirroring",
-            State::Paused => "paused",
-            State::Stopping => "stopping",
-            State::Stopped => "stopped",
-            State::Failed => "failed",
-        }
-    }
-}
-
-/// The last record of every batch. It locates the other records, so nobody reads the whole log.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Status {
-    pub(super) state: State,
-    pub(super) broker: i32,
-    pub(super) reported_ms: i64,
-    /// The latest time at which the recorded point was found.
-    pub(super) point_ms: Option<i64>,
-    pub(super) point_offset: Option<i64>,
-    pub(super) release_offset: Option<i64>,
-    pub(super) source_cluster: Option<String>,
-    /// The IDs of the selected topics that are older than the mirror, as after a failback. `None` until they were listed.
-    pub(super) inherited: Option<BTreeSet<String>>,
-    /// The ID of the last release request that was refused, and the reason.
-    pub(super) refusal: Option<(String, String)>,
-    pub(super) problem: Option<String>,
-    pub(super) topics: BTreeMap<String, TopicStatus>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct TopicStatus {
-    /// The ID of the copy, if there is one.
-    pub(super) id: Option<String>,
-    pub(super) partitions: i32,
-    pub(super) lag: Option<i64>,
-    /// When the copy last had everything.
-    pub(super) current_at_ms: i64,
-    pub(super) gaps: u64,
-    pub(super) problem: Option<String>,
-    /// Whether the problem lasts until the copy is deleted.
-    pub(super) is_stopped: bool,
-}
-
-/// A point that the destination has committed.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RecordedPoint {
-    pub(super) point: Point,
-    /// The ID of each topic's copy. The point says nothing about a later topic of the same name.
-    pub(super) copies: BTreeMap<String, String>,
-}
-
-/// The decision to release, which is recorded before any topic changes and never changes afterwards.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Release {
-    pub(super) time_ms: i64,
-    pub(super) request: ReleaseRequest,
-    pub(super) at: RecordedPoint,
-    /// For each partition, the leader epoch of the last batch that is kept, or a later one of the source.
-    pub(super) last_epochs: BTreeMap<String, Vec<Option<i32>>>,
-}
-
 impl Record for Status {
     const KEY: &'static str = "status";
 }
@@ -114,40 +36,31 @@ impl Record for Release {
     const KEY: &'static str = "release";
 }
 
-impl Status {
-    /// Returns the request that the agent has neither refused nor finished.
-    pub(super) fn open_request<'a>(&self, request: Option<&'a ReleaseRequest>) -> Option<&'a ReleaseRequest> {
-        let is_refused = |id: &str| self.refusal.as_ref().is_some_and(|(refused, _)| refused == id);
-        request.filter(|request| self.state != State::Stopped && !is_refused(&request.id))
+/// Returns the status as the public API shows it.
+pub(super) fn describe(status: &Status, definition: &Definition) -> MirrorStatus {
+    let is_mirroring = status.state == State::Mirroring;
+    let mut shown = MirrorStatus::default();
+    shown.name.clone_from(&definition.name);
+    shown.source.clone_from(&definition.source);
+    shown.state = status.state.name().to_owned();
+    shown.problem.clone_from(&status.problem);
+    shown.warnings.clone_from(&status.warnings);
+    shown.released = status.released.iter().cloned().collect();
+    shown.reported_ms = (status.reported_ms > 0).then_some(status.reported_ms);
+    shown.broker = shown.reported_ms.map(|_| status.broker);
+    shown.point_ms = status.point_ms;
+    for (name, topic) in &status.topics {
+        let mut it = MirroredTopic::default();
+        it.name.clone_from(name);
+        it.partitions = topic.partitions;
+        it.gaps = topic.gaps;
+        it.lag = topic.lag.filter(|_| is_mirroring);
+        it.problem.clone_from(&topic.problem);
+        shown.topics.push(it);
     }
-
-    /// Returns whether the topic with this ID may have records that the mirror has not copied itself.
-    pub(super) fn may_predate(&self, id: &str) -> bool {
-        self.inherited.as_ref().is_none_or(|ids| ids.contains(id))
-    }
-
-    /// Returns the first topic that has a problem, with that.
-    pub(super) fn topic_problem(&self) -> Option<String> {
-        self.topics.iter().find_map(|(name, topic)| Some(format!("{name}: {}", topic.problem.as_ref()?)))
-    }
-
-    pub(super) fn describe(&self, definition: &Definition) -> MirrorStatus {
-        let mut shown = MirrorStatus::default();
-        (shown.name, shown.source) = (definition.name.clone(), definition.source.clone());
-        (shown.state, shown.problem) = (self.state.name().to_owned(), self.problem.clone());
-        shown.reported_ms = (self.reported_ms > 0).then_some(self.reported_ms);
-        (shown.broker, shown.point_ms) = (shown.reported_ms.map(|_| self.broker), self.point_ms);
-        for (name, topic) in &self.topics {
-            let mut it = MirroredTopic::default();
-            (it.name, it.partitions, it.gaps) = (name.clone(), topic.partitions, topic.gaps);
-            (it.lag, it.problem) =
-                (topic.lag.filter(|_| self.state == State::Mirroring), topic.problem.clone());
-            shown.topics.push(it);
-        }
-        let lags = shown.topics.iter().filter_map(|topic| topic.lag);
-        shown.lag = (self.state == State::Mirroring).then(|| lags.fold(0, i64::saturating_add));
-        shown
-    }
+    let lags = shown.topics.iter().filter_map(|topic| topic.lag);
+    shown.lag = is_mirroring.then(|| lags.fold(0, i64::saturating_add));
+    shown
 }
 
 /// Returns a record's key and value.
@@ -190,7 +103,6 @@ mod tests {
     use ottla_import::{GroupOffset, PartitionPoint, TopicPoint};
 
     use super::*;
-    use crate::mirrors::ReleaseOptions;
 
     #[test]
     fn a_large_point_fits_and_round_trips() {
@@ -225,14 +137,5 @@ mod tests {
         for bytes in [damaged, batch(&[(key, newer.into())], 5), batch(&[(key, empty)], 5), Vec::new()] {
             assert!(decode::<RecordedPoint>(&bytes, 0).is_err());
         }
-    }
-
-    #[test]
-    fn a_refused_request_stays_refused() {
-        let request = ReleaseRequest::new(ReleaseOptions::default(), false);
-        let mut status = Status { refusal: Some(("other".to_owned(), String::new())), ..Status::default() };
-        assert!(status.open_request(Some(&request)).is_some());
-        status.refusal = Some((request.id.clone(), String::new()));
-        assert!(status.open_request(Some(&request)).is_none());
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::POLL_INTERVAL;
 use super::groups::{self, Group};
-use crate::{Admin, Error, GroupType, Result};
+use crate::{Admin, Error, Result};
 
 /// A name that no topic can have.
 const DRAFT: &str = "~partial";
@@ -46,12 +46,12 @@ impl SavedOffsets {
     pub(super) fn save(&self, topic: &str, groups: &[Group]) -> Result<()> {
         let entries = groups.iter().map(|it| Entry {
             group: it.id.clone(),
-            is_share: it.kind == GroupType::Share,
+            is_share: it.is_share,
             offsets: it
                 .offsets
                 .iter()
                 .filter(|(at, _)| *at.topic == *topic)
-                .map(|(at, offset)| (at.partition, *offset))
+                .map(|(at, offset)| (at.index, *offset))
                 .collect(),
         });
         let entries: Vec<Entry> = entries.filter(|it| !it.offsets.is_empty()).collect();
@@ -119,11 +119,10 @@ async fn commit(admin: &Admin, topic: &str, entries: &[Entry]) -> Result<()> {
     let partitions =
         partitions.ok_or_else(|| Error::failed(format!("the mirror has not created {topic}")))?;
     let group = |it: &Entry| {
-        let offset = |at: &TopicPartition| Some((at.clone(), *it.offsets.get(&at.partition)?));
-        let kind = if it.is_share { GroupType::Share } else { GroupType::Classic };
+        let offset = |at: &TopicPartition| Some((groups::partition_id(at), *it.offsets.get(&at.partition)?));
         Group {
             id: it.group.clone(),
-            kind,
+            is_share: it.is_share,
             has_members: false,
             offsets: partitions.iter().filter_map(offset).collect(),
         }

@@ -26,8 +26,10 @@ struct Draft {
 
 /// Returns the size and the hash of a file's content.
 fn fingerprint(path: &Path) -> io::Result<(u64, u64)> {
-    let (mut file, mut buffer, mut hasher, mut size) =
-        (File::open(path)?, vec![0; 1 << 20], DefaultHasher::new(), 0);
+    let mut file = File::open(path)?;
+    let mut buffer = vec![0; 1 << 20];
+    let mut hasher = DefaultHasher::new();
+    let mut size = 0;
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok((size, hasher.finish())),
@@ -95,17 +97,13 @@ pub(super) fn check_dir(dir: &Path) -> Result<()> {
         .map_err(|why| Error::failed(format!("failed to write in {}: {why}", dir.display())))
 }
 
-/// Returns whether a batch is in the tail, or in a transaction that only the tail may have committed.
-fn is_saved(tail: &Tail, entry: &Entry<'_>) -> bool {
-    entry.last_offset() >= tail.from
-        || entry.as_batch().is_some_and(|batch| {
-            batch.is_transactional()
-                && tail.aborted.get(&batch.producer_id).is_some_and(|first| *first <= batch.base_offset)
-        })
-}
-
-/// Saves the tail's batches below `dir`, and returns the files. It never replaces a file.
-pub(super) async fn save(log: &Log, tail: &Tail, dir: &Path) -> Result<Vec<PathBuf>> {
+/// Saves the tail's batches below `dir`, and returns the files. It never replaces a file. `observe` gets the offsets to go.
+pub(super) async fn save(
+    log: &Log,
+    tail: &Tail,
+    dir: &Path,
+    mut observe: impl FnMut(i64),
+) -> Result<Vec<PathBuf>> {
     let failed = |why: &dyn std::fmt::Display| {
         Error::failed(format!("failed to save the tail of {} in {}: {why}", log.at, dir.display()))
     };
@@ -114,11 +112,12 @@ pub(super) async fn save(log: &Log, tail: &Tail, dir: &Path) -> Result<Vec<PathB
     while offset < offsets.end {
         let (first, mut draft) = (offset, Draft::create(dir).map_err(|why| failed(&why))?);
         while offset < offsets.end && draft.size < FILE_BYTES {
+            observe(offsets.end - offset);
             let (batches, end) = log.fetch(offset, FETCH_BYTES).await?;
             let (mut rest, mut saved) = (&batches[..], Vec::new());
             while let Ok(entry) = Entry::parse(rest) {
                 entry.verify().map_err(|why| failed(&why))?;
-                if is_saved(tail, &entry) {
+                if tail.has(&entry) {
                     saved.extend_from_slice(entry.bytes());
                 }
                 rest = &rest[entry.bytes().len()..];
@@ -136,21 +135,7 @@ pub(super) async fn save(log: &Log, tail: &Tail, dir: &Path) -> Result<Vec<PathB
 
 #[cfg(test)]
 mod tests {
-    use ottla_records::{BatchBuilder, NewRecord};
-
     use super::*;
-
-    #[test]
-    fn the_start_of_an_aborted_transaction_is_saved_with_the_tail() {
-        let tail =
-            Tail { partition: 0, from: 9, to: 12, aborted_from: Some(4), aborted: [(7, 5), (8, 4)].into() };
-        let saved = |(offset, producer)| {
-            let mut batch = BatchBuilder::new(offset).producer(producer, 0, 0).transactional(true);
-            batch.append(&NewRecord::new(1, None, None));
-            is_saved(&tail, &Entry::parse(&batch.build()).unwrap())
-        };
-        assert_eq!([(4, 7), (5, 7), (6, 6), (9, 6)].map(saved), [false, true, false, true]);
-    }
 
     #[test]
     fn an_earlier_save_is_never_replaced() {

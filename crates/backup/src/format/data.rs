@@ -20,6 +20,8 @@ const BLOCK_BYTES: usize = 1 << 20;
 const SHARED_BYTES: usize = 128 << 10;
 /// The memory that a piece, or a part of it, takes apart from its batches.
 const OVERHEAD_BYTES: usize = 128;
+/// The number of ranges of copies in a reference to an object.
+const MAX_RANGES: usize = 64;
 /// The size of the directory's frame, at the end of the object.
 const TRAILER_BYTES: usize = 4;
 
@@ -73,6 +75,19 @@ pub(crate) fn detach(bytes: &Bytes, range: Range<usize>) -> Bytes {
     if range.len() < SHARED_BYTES { Bytes::copy_from_slice(&bytes[range]) } else { bytes.slice(range) }
 }
 
+/// Covers ascending numbers with at most [`MAX_RANGES`] inclusive ranges, and with as few others as possible.
+fn ranges(numbers: impl Iterator<Item = u64>) -> Vec<(u64, u64)> {
+    let numbers: Vec<u64> = numbers.collect();
+    let gap_before = |index: usize| numbers[index] - numbers[index - 1];
+    let mut starts: Vec<usize> = (1..numbers.len()).filter(|index| gap_before(*index) > 1).collect();
+    starts.sort_unstable_by_key(|index| std::cmp::Reverse(gap_before(*index)));
+    starts.truncate(MAX_RANGES - 1);
+    starts.extend([0, numbers.len()]);
+    starts.sort_unstable();
+    starts.dedup();
+    starts.windows(2).map(|pair| (numbers[pair[0]], numbers[pair[1] - 1])).collect()
+}
+
 impl Pack {
     pub(crate) fn is_empty(&self) -> bool {
         self.copies.is_empty()
@@ -124,7 +139,10 @@ impl Pack {
         let name = Name::Data(id).text();
         let mut object = Vec::with_capacity(self.memory + 4096);
         object.extend(HEADER);
-        let (mut directory, mut contents, mut batch_bytes) = (Directory::default(), Vec::new(), 0);
+        let mut directory = Directory::default();
+        let mut contents = Vec::new();
+        let mut batch_bytes = 0;
+        let copies = Some(ranges(self.copies.keys().copied()));
         let mut pending = self.copies.into_values().flatten().peekable();
         while pending.peek().is_some() {
             let (mut pieces, mut uncompressed_bytes) = (Vec::new(), 0);
@@ -153,7 +171,7 @@ impl Pack {
         if object.len() >= MAX_OBJECT_BYTES {
             return Err(Error::refused(format_args!("failed to encode {name}: it exceeds 256 MiB")));
         }
-        Ok((DataRef { id, size: object.len() as u32, directory_size, batch_bytes }, object.into()))
+        Ok((DataRef { id, size: object.len() as u32, directory_size, batch_bytes, copies }, object.into()))
     }
 }
 
@@ -249,5 +267,19 @@ impl Block {
             return Err(Error::damaged(name, "a block does not have the size of its pieces"));
         }
         Ok(self.pieces.iter().map(|piece| (piece.clone(), contents.split_to(piece.size as usize))).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ranges_of_copies_keep_the_widest_gaps() {
+        assert_eq!(ranges([1, 2, 3, 7].into_iter()), [(1, 3), (7, 7)]);
+        assert_eq!(ranges(std::iter::empty()), []);
+        let many = ranges((0..500).map(|it| 2 * it).chain([5_000]));
+        assert_eq!((many.len(), many.last()), (MAX_RANGES, Some(&(5_000, 5_000))));
+        assert!((0..500).all(|it| many.iter().any(|(first, last)| (first..=last).contains(&&(2 * it)))));
     }
 }

@@ -28,7 +28,7 @@ impl Descriptor {
 }
 
 /// Refers to a data object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Eq, Serialize, Deserialize)]
 pub(crate) struct DataRef {
     pub id: DataId,
     pub size: u32,
@@ -36,6 +36,17 @@ pub(crate) struct DataRef {
     pub directory_size: u32,
     /// The size of its batches.
     pub batch_bytes: u32,
+    /// Ranges that include every copy of which it has a piece, so that a reader can pass over it. Earlier releases omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<Vec<(u64, u64)>>,
+}
+
+/// An earlier release that repeats a reference in a checkpoint drops `copies`.
+impl PartialEq for DataRef {
+    fn eq(&self, other: &DataRef) -> bool {
+        let fields = |it: &DataRef| (it.id, it.size, it.directory_size, it.batch_bytes);
+        fields(self) == fields(other)
+    }
 }
 
 /// Offsets that retention or DeleteRecords removed at the source before they were copied.

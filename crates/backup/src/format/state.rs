@@ -6,6 +6,7 @@ use ottla_import::{GroupOffset, PartitionPoint};
 use serde::{Deserialize, Serialize};
 
 use super::names::DataId;
+use crate::history::{LeftOut, OldHistory};
 
 /// A topic's name and a partition's index.
 pub(crate) type PartitionKey = (String, i32);
@@ -79,6 +80,9 @@ pub(crate) struct PointHead {
     pub time_ms: i64,
     pub next_producer_id: i64,
     pub schemas_topic: String,
+    /// Why the point may lack groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hidden_groups: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -90,6 +94,10 @@ pub(crate) struct SavedPoint {
     /// By group and topic.
     pub offsets: BTreeMap<(String, String), BTreeMap<i32, GroupOffset>>,
     pub access: Access,
+    /// The topics that have an earlier cut than the others, or none.
+    pub left_out: BTreeMap<String, LeftOut>,
+    /// By topic, and the time of the last point that has that history.
+    pub old_histories: BTreeMap<(String, i64), OldHistory>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +134,10 @@ pub(crate) struct PointChanges {
     pub offsets: Edits<(String, String), BTreeMap<i32, GroupOffset>>,
     /// `None` if it has not changed.
     pub access: Option<Access>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Edits<String, LeftOut>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub old_histories: Edits<(String, i64), OldHistory>,
 }
 
 fn edits<K: Ord + Clone, V: PartialEq + Clone>(old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> Edits<K, V> {
@@ -155,6 +167,8 @@ impl SavedPoint {
             partitions: edits(&old.partitions, &self.partitions),
             offsets: edits(&old.offsets, &self.offsets),
             access: (self.access != old.access).then(|| self.access.clone()),
+            left_out: edits(&old.left_out, &self.left_out),
+            old_histories: edits(&old.old_histories, &self.old_histories),
         })
     }
 }
@@ -178,6 +192,8 @@ impl State {
         edit(&mut point.topics, changes.topics);
         edit(&mut point.partitions, changes.partitions);
         edit(&mut point.offsets, changes.offsets);
+        edit(&mut point.left_out, changes.left_out);
+        edit(&mut point.old_histories, changes.old_histories);
         if let Some(access) = changes.access {
             point.access = access;
         }

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use ottla_admin::import::{Destination, DestinationTopic};
 use ottla_client::{Cluster, TopicPartition};
-use ottla_import::command::{Command, Report, Request};
-use ottla_import::{EPOCH_JUMP, ImportState, PartitionId, PartitionPoint, Phase, TopicChange};
+use ottla_import::command::Report;
+use ottla_import::mirror::inspect_leaders;
+use ottla_import::{EPOCH_JUMP, ImportState, PartitionPoint, Phase, TopicChange};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -25,13 +26,10 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Returns the leaders' reports, by partition index.
 pub(super) async fn inspect(
     destination: &Destination,
-    owner: &str,
     name: &str,
     topic: &DestinationTopic,
 ) -> Result<Vec<Report>> {
-    let request = Request::new(topic.id, owner, Command::Inspect);
-    let requests = (0..topic.partitions).map(|index| (PartitionId::new(name, index), request.clone()));
-    let reports = destination.ask_leaders(requests.collect()).await;
+    let reports = destination.ask_leaders(inspect_leaders([(&name.to_owned(), topic)])).await;
     let reports = reports.map_err(Error::cluster(format_args!("inspect the topic {name}")))?;
     if reports.len() != topic.partitions as usize {
         return Err(Error::new(
@@ -158,11 +156,11 @@ pub(super) async fn take_over(
     let phase = topic.state.as_ref().map(|state| state.phase);
     if phase != Some(Phase::Frozen) {
         // A leader that reports a higher epoch has seen the change, and rejects producers.
-        let before = inspect(destination, &copying.owner, name, topic).await?;
+        let before = inspect(destination, name, topic).await?;
         change(phase, Some(Phase::Truncating), 1).await?;
         let start = Instant::now();
         let reports = loop {
-            let reports = inspect(destination, &copying.owner, name, topic).await?;
+            let reports = inspect(destination, name, topic).await?;
             if reports.iter().zip(&before).all(|(now, before)| now.leader_epoch > before.leader_epoch) {
                 break reports;
             } else if start.elapsed() > FENCE_TIMEOUT {

@@ -1,17 +1,19 @@
 //! Restores a point into a cluster. Its progress is the destination's logs and import states, so it survives a kill at any step.
 
+mod access;
 mod existing;
+mod groups;
 pub(crate) mod plan;
 pub(crate) mod read;
 mod retention;
+pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ottla_admin::Admin;
-use ottla_admin::acl::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
+use ottla_admin::capture::TopicFilter;
 use ottla_admin::import::{Destination, DestinationTopic, TopicPlan};
-use ottla_admin::quota::EntityType;
 use ottla_client::Cluster;
 use ottla_import::importer::Event;
 use ottla_import::{ImportState, PartitionId, PartitionPoint, Phase, Point};
@@ -32,7 +34,6 @@ const TICK: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(300);
 /// How often the replicas are allowed to compact and upload what they have.
 const ADVANCE_INTERVAL: Duration = Duration::from_secs(10);
-const ACLS_PER_REQUEST: usize = 1_000;
 const RESUME: &str = "run the same command again to continue";
 
 /// The settings of a [`Restore`].
@@ -43,14 +44,22 @@ pub struct RestoreOptions {
     pub at_ms: Option<i64>,
     /// Comma-separated Java regular expressions for the topics' names in the backup. The schemas are always included.
     pub topics: Option<String>,
+    /// The same for the topics to leave out.
+    pub exclude: Option<String>,
     /// New names by old ones.
     pub renames: BTreeMap<String, String>,
-    /// Whether to create the ACLs. It is off by default.
+    /// Whether to create the ACLs. It is off by default. If only some topics are restored, only they get ACLs.
     pub acls: bool,
-    /// Whether to set the quotas.
+    /// Whether a restore of all topics sets the quotas of the entities that have none.
     pub quotas: bool,
+    /// Whether to set all quotas, also if the entities have others or only some topics are restored.
+    pub overwrites_quotas: bool,
     /// Whether to set the groups' offsets.
     pub offsets: bool,
+    /// Whether to set only those, in topics that the cluster has already.
+    pub offsets_only: bool,
+    /// Comma-separated Java regular expressions for the groups whose offsets are set. `None` selects all.
+    pub groups: Option<String>,
     /// Whether to leave out the groups that have members, instead of failing.
     pub skip_active_groups: bool,
     /// The number of replicas, instead of the source's.
@@ -62,13 +71,30 @@ impl Default for RestoreOptions {
         RestoreOptions {
             at_ms: None,
             topics: None,
+            exclude: None,
             renames: BTreeMap::new(),
             acls: false,
             quotas: true,
+            overwrites_quotas: false,
             offsets: true,
+            offsets_only: false,
+            groups: None,
             skip_active_groups: false,
             replication_factor: None,
         }
+    }
+}
+
+impl RestoreOptions {
+    /// Returns whether only a part of the backup is wanted, so that the rest of the cluster must stay as it is.
+    fn is_partial(&self) -> bool {
+        self.topics.is_some() || self.exclude.is_some() || self.offsets_only
+    }
+
+    /// Returns whether the patterns select a topic, by its name in the backup.
+    fn filter(&self) -> Result<TopicFilter> {
+        TopicFilter::new(Some(self.topics.as_deref().unwrap_or(".*")), self.exclude.as_deref())
+            .map_err(Error::refused)
     }
 }
 
@@ -123,6 +149,8 @@ pub struct Restore {
     has_acls: bool,
     /// The topics and the point, with the destination's names.
     targets: BTreeMap<String, Target>,
+    /// The names in the backup of the selected topics that need no records, by their names in the destination.
+    restored_names: BTreeMap<String, String>,
     point: Point,
     plan: Plan,
 }
@@ -148,9 +176,12 @@ impl Restore {
         // No record must be readable before the ACLs that protect it exist.
         self.create_acls(&admin).await?;
         if self.targets.is_empty() {
-            return Ok(Restored::default());
+            self.set_quotas(&admin).await?;
+            return self.commit_offsets().await.map(|()| Restored::default());
         }
-        let (mut bytes, is_copied) = (0, self.phase() > Some(Phase::Copying));
+        self.backup.observer = None;
+        let is_copied = self.phase() > Some(Phase::Copying);
+        let mut bytes = 0;
         if is_copied {
             for (name, topic) in
                 self.targets.iter().filter_map(|(name, it)| Some((name, it.existing.as_ref()?)))
@@ -161,9 +192,9 @@ impl Restore {
         } else {
             self.create_topics().await?;
             bytes = self.copy(observe).await?;
-            // Earlier, they could slow down the restore itself.
-            self.set_quotas(&admin).await?;
         }
+        // Earlier, they could slow down the restore itself.
+        self.set_quotas(&admin).await?;
         // The records have aged since an interrupted release.
         let defaults = if is_copied { None } else { Some(retention::defaults(&self.cluster).await) };
         retention::raise(&admin, &self.targets, defaults.as_ref()).await?;
@@ -220,10 +251,15 @@ impl Restore {
         let count = self.partitions().count();
         // Where each partition's queue in the importer ends.
         let mut positions: BTreeMap<PartitionKey, i64> = BTreeMap::new();
-        let (mut read, mut has_read_all, mut bytes) = (None::<Read>, false, 0);
-        let (mut ticks, mut advanced_at) = (interval(TICK), Instant::now());
+        let mut read: Option<Read> = None;
+        let mut has_read_all = false;
+        let mut bytes = 0;
+        let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut moved_at, mut offsets) = (Instant::now(), 0);
+        let mut advanced_at = Instant::now();
+        // The committed offsets at the last tick, and the last time at which anything was read or committed.
+        let mut offsets = 0;
+        let mut moved_at = Instant::now();
         loop {
             if read.is_none() && !has_read_all && positions.len() == count {
                 let needed = self.needed(|key| positions.get(key).copied().unwrap_or_default());
@@ -341,35 +377,6 @@ impl Restore {
                 }
             }
         }
-    }
-
-    async fn create_acls(&self, admin: &Admin) -> Result<()> {
-        for acls in self.saved.access.acls.as_deref().unwrap_or_default().chunks(ACLS_PER_REQUEST) {
-            let acls = acls.iter().cloned().map(|acl| {
-                let (resource, pattern) = (Resource::of(acl.resource_type), Pattern::of(acl.pattern_type));
-                let (operation, permission) =
-                    (Operation::of(acl.operation), Permission::of(acl.permission_type));
-                (
-                    ResourcePattern { resource, name: acl.resource_name, pattern },
-                    Entry { principal: acl.principal, host: acl.host, operation, permission },
-                )
-            });
-            let created = admin.create_acls(acls.collect()).await;
-            let created = created.and_then(|results| results.into_iter().collect::<Result<(), _>>());
-            created.map_err(Error::cluster("create the ACLs"))?;
-        }
-        Ok(())
-    }
-
-    async fn set_quotas(&self, admin: &Admin) -> Result<()> {
-        for quota in self.saved.access.quotas.iter().flatten() {
-            let kinds = [EntityType::User, EntityType::ClientId, EntityType::Ip].into_iter();
-            let entity = kinds.filter_map(|kind| Some((kind, quota.entity.get(kind.name())?.clone())));
-            let values = quota.values.iter().map(|(key, value)| (key.clone(), Some(*value)));
-            let set = admin.alter_client_quotas(entity.collect(), values.collect(), false).await;
-            set.map_err(Error::cluster("set the quotas (--no-quotas leaves them out)"))?;
-        }
-        Ok(())
     }
 }
 

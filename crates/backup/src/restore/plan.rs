@@ -1,17 +1,19 @@
 //! Chooses the point and the topics of a restore, and finds every reason to refuse it before anything is changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::capture::{SourceTopic, TopicFilter};
 use ottla_admin::import::{Destination, DestinationTopic};
 use ottla_base::clock::now_ms;
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, TopicPartition};
+use ottla_import::mirror::offsets::some_of;
 use ottla_import::{Phase, Point, TopicPoint};
 use serde::Serialize;
 
 use super::existing::{Fingerprint, batch_at, has_later_records, inspect, is_empty, is_released_at};
 use super::read::{Extent, Reader, measure};
+use super::warnings::check_histories;
 use super::{Restore, RestoreOptions, Target, retention};
 use crate::coverage::Coverage;
 use crate::format::frame::digest;
@@ -42,6 +44,10 @@ pub struct Plan {
     pub quotas: usize,
     /// A sentence for everything that is left out.
     pub left_out: Vec<String>,
+    /// A line for each ACL that is created and each quota that is set, and in a restore of offsets alone for each offset that changes.
+    pub changes: Vec<String>,
+    /// A sentence for everything that the point lacks, or that does not fit the destination.
+    pub warnings: Vec<String>,
 }
 
 /// One topic of a [`Plan`].
@@ -64,16 +70,23 @@ pub struct PlannedTopic {
     pub changes: Vec<String>,
 }
 
-fn some_of(names: &[String]) -> String {
-    match names.split_at_checked(10) {
-        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
+/// What the destination has under a topic's name.
+enum Found {
+    /// No topic, an empty one, or one of an earlier run.
+    Usable,
+    /// The topic, restored to this point.
+    Restored,
+    /// Something else. The text follows the topic's name.
+    Problem(String),
 }
 
 /// Returns the owner without the point's number. Only a run with the same selection continues a restore.
 fn owner_prefix(backup: &Backup, options: &RestoreOptions) -> String {
-    let selection = serde_json::json!([backup.descriptor.id, options.at_ms, options.topics, options.renames]);
+    let mut selection =
+        serde_json::json!([backup.descriptor.id, options.at_ms, options.topics, options.renames]);
+    if let (Some(parts), Some(exclude)) = (selection.as_array_mut(), &options.exclude) {
+        parts.push(exclude.as_str().into());
+    }
     format!("restore.{}.", &digest(selection.to_string().as_bytes())[..16])
 }
 
@@ -87,6 +100,9 @@ pub(crate) async fn check_patterns(
     let filter = TopicFilter::new(Some(topics), None).map_err(Error::refused)?;
     let Some(pattern) = filter.unmatched(saved.topics.keys()).into_iter().next() else { return Ok(()) };
     let filter = TopicFilter::new(Some(pattern), None).map_err(Error::refused)?;
+    if let Some(left_out) = saved.left_out.values().find(|it| filter.matches(&it.topic)) {
+        return Err(Error::refused(format_args!("{left_out}; nothing was changed")));
+    }
     let next = match backup.last_point_with(|name| filter.matches(name), manifest).await {
         Ok(Some(time_ms)) => format!("add --at {}, the last point that has one", format_time(time_ms)),
         Ok(None) | Err(_) => "compare it with ottla backup list, or try an earlier --at".to_owned(),
@@ -99,18 +115,21 @@ pub(crate) async fn check_patterns(
 
 /// Returns the names in the backup by the names in the destination.
 pub(super) fn select(saved: &SavedPoint, options: &RestoreOptions) -> Result<BTreeMap<String, String>> {
-    let filter = options.topics.as_deref().map(|topics| TopicFilter::new(Some(topics), None)).transpose();
-    let filter = filter.map_err(Error::refused)?;
-    let mut chosen: Vec<&String> =
-        saved.topics.keys().filter(|name| filter.as_ref().is_none_or(|it| it.matches(name))).collect();
+    let filter = options.filter()?;
+    let mut chosen: Vec<&String> = saved.topics.keys().filter(|name| filter.matches(name)).collect();
     if chosen.is_empty() {
-        let what = if filter.is_some() { "no topic that matches --topics" } else { "no topic" };
+        let what =
+            if options.is_partial() { "no topic that matches --topics and --exclude" } else { "no topic" };
         return Err(Error::refused(format_args!(
             "the restore point has {what}; see ottla backup list, and --at"
         )));
     }
     let schemas = saved.head.as_ref().map(|head| &head.schemas_topic);
-    chosen.extend(schemas.filter(|name| saved.topics.contains_key(*name) && !chosen.contains(name)));
+    let unless_excluded = TopicFilter::new(Some(".*"), options.exclude.as_deref()).map_err(Error::refused)?;
+    let is_added = |name: &&String| {
+        saved.topics.contains_key(*name) && !chosen.contains(name) && unless_excluded.matches(name)
+    };
+    chosen.extend(schemas.filter(is_added));
     if let Some(old) = options.renames.keys().find(|old| !chosen.contains(old)) {
         return Err(Error::refused(format_args!(
             "cannot rename {old}: it is not among the topics to restore"
@@ -151,6 +170,9 @@ impl Restore {
         };
         let saved = backup.state_before(manifest + 1).await?.point;
         let head = saved.head.clone().ok_or_else(|| Error::refused("the manifest has no restore point"))?;
+        if resumed.is_none() {
+            check_histories(backup, &saved, options)?;
+        }
         if let Some(topics) = &options.topics {
             check_patterns(backup, manifest, &saved, topics).await?;
         }
@@ -161,6 +183,7 @@ impl Restore {
             manifest,
             owner: format!("{prefix}{manifest}"),
             targets: BTreeMap::new(),
+            restored_names: BTreeMap::new(),
             point: Point::default(),
             plan: Plan {
                 source_cluster_id: backup.cluster_id().to_owned(),
@@ -172,11 +195,24 @@ impl Restore {
             has_acls: saved.access.acls.as_ref().is_none_or(|acls| !acls.is_empty()),
             saved,
         };
-        (restore.point.time_ms, restore.point.next_producer_id) = (head.time_ms, head.next_producer_id);
-        restore.choose_topics(existing, options, &head.schemas_topic).await?;
-        restore.choose_groups(options).await?;
-        restore.choose_access(options)?;
-        restore.describe_topics().await?;
+        restore.point.time_ms = head.time_ms;
+        restore.point.next_producer_id = head.next_producer_id;
+        restore.describe_omissions(options)?;
+        if options.offsets_only {
+            restore.choose_offsets_only(existing, options).await?;
+        } else {
+            let names: BTreeSet<String> = existing.keys().cloned().collect();
+            restore.choose_topics(existing, options, &head.schemas_topic).await?;
+            restore.choose_groups(options).await?;
+            restore.compare_schemas(&head.schemas_topic, |name| names.contains(name)).await?;
+        }
+        restore.choose_acls(options).await?;
+        restore.choose_quotas(options).await?;
+        restore
+            .plan
+            .left_out
+            .push("SCRAM credentials and the state of share groups, which no backup has".to_owned());
+        restore.describe_topics(options).await?;
         Ok(restore)
     }
 
@@ -198,54 +234,21 @@ impl Restore {
         let names = select(&self.saved, options)?;
         let others = self.saved.topics.len() - names.len();
         if others > 0 {
-            self.plan.left_out.push(format!("{others} topic(s) that do not match --topics"));
+            self.plan.left_out.push(format!("{others} topic(s) that --topics or --exclude leaves out"));
         }
         let (mut refusals, mut released) = (Vec::new(), BTreeMap::new());
         for (name, source_name) in names {
             let topic = existing.remove(&name).transpose().map_err(Error::refused)?;
             let (target, point) = self.target(source_name, topic, options)?;
-            let problem = match &target.existing {
-                Some(DestinationTopic { state: Some(state), .. }) if state.owner == self.owner => None,
-                Some(DestinationTopic { state: Some(state), .. }) => Some(format!(
-                    "is being written by {}, a mirror or a restore with another --at, --topics or --rename",
-                    state.owner
-                )),
-                Some(topic) => {
-                    let reports = inspect(&self.destination, &self.owner, &name, topic).await?;
-                    let was_copied = !is_empty(&reports) || phase == Some(Phase::Ready);
-                    let is_released =
-                        is_released_at(&self.cluster, &name, &reports, &point.partitions).await?;
-                    if is_released && (was_copied || phase.is_none()) {
-                        if has_later_records(&reports) {
-                            self.plan.left_out.push(format!(
-                                "the topic {name}, which keeps the records that were written after its restore; to undo \
-                                 them, delete it and restore it again"
-                            ));
-                        }
-                        self.plan.restored_already.push(name.clone());
-                        released.insert(name, (target, point));
-                        continue;
-                    } else if reports.iter().any(|report| report.log_start < report.end_offset) {
-                        Some("has records".to_owned())
-                    } else if !is_empty(&reports) {
-                        Some("has had records, and its offsets cannot be used again".to_owned())
-                    } else if let Some(factor) =
-                        options.replication_factor.filter(|it| *it != topic.replication_factor)
-                    {
-                        Some(format!(
-                            "exists with the replication factor {}, not {factor}",
-                            topic.replication_factor
-                        ))
-                    } else if topic.partitions > target.plan.partitions {
-                        Some(format!(
-                            "has {} partitions, and the backup {}",
-                            topic.partitions, target.plan.partitions
-                        ))
-                    } else {
-                        None
-                    }
+            let problem = match self.examine(&name, (&target, &point), phase, options).await? {
+                Found::Usable => None,
+                Found::Problem(problem) => Some(problem),
+                Found::Restored => {
+                    self.plan.restored_already.push(name.clone());
+                    self.restored_names.insert(name.clone(), target.source_name.clone());
+                    released.insert(name, (target, point));
+                    continue;
                 }
-                None => None,
             };
             let is_copied = target.phase() >= Some(Phase::Copying);
             match problem {
@@ -280,7 +283,7 @@ impl Restore {
         if !refusals.is_empty() {
             return Err(Error::refused(format_args!(
                 "{}; nothing was changed\n    next: delete the topic, restore it beside itself with --rename OLD=NEW, or \
-                 leave it out with --topics",
+                 leave it out with --exclude",
                 some_of(&refusals)
             )));
         } else if self.targets.is_empty() && self.plan.restored_already.is_empty() {
@@ -290,6 +293,51 @@ impl Restore {
             )));
         }
         Ok(())
+    }
+
+    /// Looks at the destination's topic of this name. `phase` is the furthest one of an earlier run.
+    async fn examine(
+        &mut self,
+        name: &str,
+        (target, point): (&Target, &TopicPoint),
+        phase: Option<Phase>,
+        options: &RestoreOptions,
+    ) -> Result<Found> {
+        let Some(topic) = &target.existing else { return Ok(Found::Usable) };
+        match &topic.state {
+            Some(state) if state.owner == self.owner => return Ok(Found::Usable),
+            Some(state) => {
+                return Ok(Found::Problem(format!(
+                    "is being written by {}, a mirror or a restore with another --at, --topics, --exclude or --rename",
+                    state.owner
+                )));
+            }
+            None => {}
+        }
+        let reports = inspect(&self.destination, name, topic).await?;
+        let was_copied = !is_empty(&reports) || phase == Some(Phase::Ready);
+        let is_released = is_released_at(&self.cluster, name, &reports, &point.partitions).await?;
+        if is_released && (was_copied || phase.is_none()) {
+            if has_later_records(&reports) {
+                self.plan.left_out.push(format!(
+                    "the topic {name}, which keeps the records that were written after its restore; to undo them, delete it \
+                     and restore it again"
+                ));
+            }
+            return Ok(Found::Restored);
+        }
+        let problem = if reports.iter().any(|report| report.log_start < report.end_offset) {
+            "has records".to_owned()
+        } else if !is_empty(&reports) {
+            "has had records, and its offsets cannot be used again".to_owned()
+        } else if let Some(factor) = options.replication_factor.filter(|it| *it != topic.replication_factor) {
+            format!("exists with the replication factor {}, not {factor}", topic.replication_factor)
+        } else if topic.partitions > target.plan.partitions {
+            format!("has {} partitions, and the backup {}", topic.partitions, target.plan.partitions)
+        } else {
+            return Ok(Found::Usable);
+        };
+        Ok(Found::Problem(problem))
     }
 
     /// Returns the topics that were released at the point's offsets, but from another topic. It compares one last batch of each.
@@ -347,75 +395,16 @@ impl Restore {
         Ok((Target { source_name, plan, existing, extent: Extent::default() }, point))
     }
 
-    async fn choose_groups(&mut self, options: &RestoreOptions) -> Result<()> {
-        if !options.offsets {
-            self.plan.left_out.push("the groups' offsets (--no-offsets)".to_owned());
-            return Ok(());
-        }
-        let names: BTreeMap<_, _> =
-            self.targets.iter().map(|(name, target)| (&target.source_name, name)).collect();
-        for ((group, topic), offsets) in std::mem::take(&mut self.saved.offsets) {
-            if let Some(name) = names.get(&topic) {
-                self.point.groups.entry(group).or_default().insert((*name).clone(), offsets);
-            }
-        }
-        // From the phase `Ready` on, the offsets are set.
-        if self.phase() < Some(Phase::Ready) {
-            let active = self.destination.active_groups(&self.point).await;
-            let active = active.map_err(Error::cluster("describe the groups"))?;
-            if !active.is_empty() && !options.skip_active_groups {
-                return Err(Error::refused(format_args!(
-                    "the offsets of these groups cannot be set, because they have members: {}; nothing was changed\n    \
-                     next: stop their consumers, or add --skip-active-groups",
-                    some_of(&active)
-                )));
-            }
-            for group in active {
-                self.point.groups.remove(&group);
-                self.plan.left_out.push(format!("the offsets of the group {group}, which has members"));
-            }
-        }
-        self.plan.groups = self.point.groups.keys().cloned().collect();
-        Ok(())
-    }
-
-    fn choose_access(&mut self, options: &RestoreOptions) -> Result<()> {
-        let (access, left_out) = (&mut self.saved.access, &mut self.plan.left_out);
-        match access.acls.as_ref().map(Vec::len) {
-            None if options.acls => {
-                return Err(Error::refused(
-                    "the backup could not read the ACLs at this point; choose another with --at, or remove --acls",
-                ));
-            }
-            None => left_out.push("the ACLs, which the backup could not read".to_owned()),
-            Some(count) if options.acls || count == 0 => self.plan.acls = count,
-            Some(count) => {
-                access.acls = None;
-                left_out
-                    .push(format!("{count} ACL(s), which may include revoked ones; --acls restores them"));
-            }
-        }
-        match access.quotas.as_ref().map(Vec::len) {
-            None => left_out.push("the quotas, which the backup could not read".to_owned()),
-            // They were set before the release.
-            Some(_) if self.targets.is_empty() => {}
-            Some(count) if options.quotas || count == 0 => self.plan.quotas = count,
-            Some(count) => {
-                access.quotas = None;
-                left_out.push(format!("the quotas of {count} entities (--no-quotas)"));
-            }
-        }
-        left_out.push("SCRAM credentials and the state of share groups, which no backup has".to_owned());
-        Ok(())
-    }
-
-    async fn describe_topics(&mut self) -> Result<()> {
+    async fn describe_topics(&mut self, options: &RestoreOptions) -> Result<()> {
         if self.targets.is_empty() {
             return Ok(());
         }
         let extents = measure(&self.backup, self.manifest + 1, self.needed(|_| 0)).await;
-        let extents =
-            extents.map_err(|error| error.if_damage("run ottla backup verify, or try an earlier --at"))?;
+        let extents = extents.map_err(|error| {
+            error.if_damage(
+                "run ottla backup verify, try an earlier --at, or leave the topic out with --exclude",
+            )
+        })?;
         let defaults = retention::defaults(&self.cluster).await;
         for (name, target) in &mut self.targets {
             let partitions =
@@ -442,7 +431,7 @@ impl Restore {
                      first, or add replicas afterwards"
                 ));
             }
-            if target.source_name != *name && self.has_acls {
+            if target.source_name != *name && self.has_acls && !(options.acls && options.is_partial()) {
                 changes.push(format!(
                     "the ACLs of {} do not apply to it; check who may read it",
                     target.source_name

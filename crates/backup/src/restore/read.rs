@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::coverage::Coverage;
-use crate::format::data::{Piece, batches, detach};
+use crate::format::data::{Directory, Piece, batches, detach};
 use crate::format::state::PartitionKey;
 use crate::walk::Ahead;
 use crate::{Backup, Error, Result};
@@ -25,10 +25,17 @@ pub(crate) async fn measure(
     mut needed: Coverage,
 ) -> Result<BTreeMap<PartitionKey, Extent>> {
     let mut extents: BTreeMap<PartitionKey, Extent> = BTreeMap::new();
-    let mut directories = Ahead::new(backup, end, false, |backup, data| async move {
-        match backup.directory(data).await {
-            Err(error) if !error.is_damage() => Err(error),
-            read => Ok(read),
+    let wanted = needed.clone();
+    let mut directories = Ahead::new(backup, end, false, move |backup, data| {
+        let may_be_needed = wanted.may_need(&data);
+        async move {
+            if !may_be_needed {
+                return Ok(Ok(Directory::default()));
+            }
+            match backup.directory(&data).await {
+                Err(error) if !error.is_damage() => Err(error),
+                read => Ok(read),
+            }
         }
     });
     // A damaged object matters only if batches turn out to be missing.
@@ -46,7 +53,7 @@ pub(crate) async fn measure(
     Ok(extents)
 }
 
-fn explained(error: Error, damage: &Option<Error>) -> Error {
+pub(crate) fn explained(error: Error, damage: &Option<Error>) -> Error {
     damage
         .as_ref()
         .map_or(error.clone(), |damage| Error::new(damage.kind(), format_args!("{damage}, and {error}")))
@@ -73,7 +80,10 @@ impl Reader {
         let objects = Ahead::new(backup, end, true, move |backup, data| {
             let wanted = wanted.clone();
             async move {
-                match backup.directory(data).await {
+                if !wanted.may_need(&data) {
+                    return Ok(Ok(Vec::new()));
+                }
+                match backup.directory(&data).await {
                     Ok(found) => {
                         backup.pieces(data, found, move |piece| wanted.span(piece).is_some()).await.map(Ok)
                     }

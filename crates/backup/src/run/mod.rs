@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use ottla_admin::Admin;
-use ottla_admin::capture::{CaptureEvent, TopicFilter};
+use ottla_admin::capture::{CaptureEvent, CaptureOptions, TopicFilter};
+use ottla_admin::{Admin, schemas};
 use ottla_base::clock::now_ms;
 use ottla_client::Cluster;
 use ottla_import::PartitionId;
@@ -37,6 +37,8 @@ const HEARTBEAT: Duration = Duration::from_millis(3_500);
 const TICK: Duration = Duration::from_millis(250);
 /// The time that the last uploads get after a stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time to find the topic of the schemas.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// With `once`, the time without a stored batch after which the run gives up.
 const ONCE_PATIENCE: Duration = Duration::from_secs(300);
 
@@ -48,7 +50,7 @@ pub struct RunOptions {
     pub topics: Option<String>,
     /// The topics to leave out.
     pub exclude: Option<String>,
-    /// The topic of the schema registry, which is always copied.
+    /// The topic of the schema registry, which is always copied. With the default, the cluster's own is found.
     pub schemas_topic: String,
     /// Whether to stop at the first new restore point.
     pub once: bool,
@@ -68,7 +70,7 @@ impl Default for RunOptions {
         RunOptions {
             topics: None,
             exclude: None,
-            schemas_topic: "_schemas".to_owned(),
+            schemas_topic: schemas::DEFAULT_TOPIC.to_owned(),
             once: false,
             compress: true,
             key: None,
@@ -76,6 +78,13 @@ impl Default for RunOptions {
             lease: 2 * HEARTBEAT,
             checkpoint_interval: 256,
         }
+    }
+}
+
+impl RunOptions {
+    fn filter(&self) -> Result<TopicFilter> {
+        let filter = TopicFilter::new(self.topics.as_deref(), self.exclude.as_deref());
+        Ok(filter.map_err(Error::refused)?.with_topic(&self.schemas_topic))
     }
 }
 
@@ -88,8 +97,7 @@ pub async fn run(
     monitor: &Arc<Monitor>,
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
-    let topics = TopicFilter::new(options.topics.as_deref(), options.exclude.as_deref());
-    let topics = topics.map_err(Error::refused)?.with_topic(&options.schemas_topic);
+    options.filter()?;
     let (cluster_id, mut stop) = (cluster.cluster_id(), pin!(stop));
     let open = async {
         loop {
@@ -109,9 +117,24 @@ pub async fn run(
     };
     let verb = if writer.origin == Origin::Run(0) { "beginning" } else { "continuing" };
     monitor.log(&format!("{verb} the backup of cluster {cluster_id} in {}", objects.location()));
-    let next_producer_id = writer.state.point.head.as_ref().map_or(0, |head| head.next_producer_id);
-    let source = ClusterSource::start(cluster, topics, next_producer_id, monitor);
-    let result = copy(writer, source, options, monitor, stop).await;
+    let mut options = options.clone();
+    if options.schemas_topic == schemas::DEFAULT_TOPIC
+        && let Ok(Ok(Some(topic))) = timeout(SEARCH_TIMEOUT, schemas::find_topic(cluster)).await
+        && topic != options.schemas_topic
+    {
+        monitor.log(&format!("the cluster's schemas are in the topic {topic}"));
+        options.schemas_topic = topic;
+    }
+    let mut capture = CaptureOptions::new(options.filter()?);
+    let last = &writer.state.point;
+    if let Some(head) = &last.head {
+        capture.next_producer_id = head.next_producer_id;
+        let current = last.topics.keys().filter(|name| !last.left_out.contains_key(*name));
+        // A single run must wait for every topic, because there is no later point.
+        capture.established = (!options.once).then(|| current.cloned().collect());
+    }
+    let source = ClusterSource::start(cluster, capture, monitor);
+    let result = copy(writer, source, &options, monitor, stop).await;
     if result.is_ok() {
         source::report(&Admin::new(cluster), monitor).await;
     }
@@ -200,7 +223,7 @@ pub(crate) async fn copy(
     monitor: &Arc<Monitor>,
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
-    let mut recorder = Recorder::new(&writer.state, &options.schemas_topic);
+    let mut recorder = Recorder::new(&writer.state, &options.schemas_topic, options.filter()?);
     let mut selection = Selection::new(options)?;
     let mut pipeline = Pipeline {
         backup: writer.backup.clone(),
@@ -250,6 +273,7 @@ pub(crate) async fn copy(
                 };
                 if matches!(event, CaptureEvent::Point(_)) {
                     recorder.access = source.access();
+                    recorder.hidden_groups = source.hidden_groups();
                 } else if let CaptureEvent::Topics(topics) = &event {
                     match selection.check(topics, &recorder) {
                         Ok(warnings) => warnings.iter().for_each(|warning| monitor.log(warning)),
@@ -259,7 +283,7 @@ pub(crate) async fn copy(
                 // After an error here, the recorder's pack is incomplete and must not be stored.
                 let effects = recorder.handle(event, now_ms())?;
                 effects.seeks.iter().for_each(|(partition, resume)| source.seek(partition, *resume));
-                effects.warning.inspect(|warning| monitor.log(warning));
+                effects.warnings.iter().for_each(|warning| monitor.log(warning));
                 if recorder.is_due() {
                     pipeline.push(&mut recorder);
                     taken_at = Instant::now();

@@ -13,19 +13,26 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use ottla_admin::capture::without_coordinators;
+use ottla_admin::progress::Countdown;
 use ottla_base::clock::now_ms;
 use ottla_status::recovery::BackupStatus;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
-use crate::format::state::State;
-use crate::{Error, Result, format_time};
+use crate::format::state::{SavedPoint, State};
+use crate::{Error, Result, describe_histories, format_time};
 
 /// A point that is older than this is a problem, if there is a reason for it.
 const LATE_MS: i64 = 10_000;
 /// The time between log lines about the same subject.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// How long the status shows a new history. The process does not learn when the old one is pruned.
+const NEWS_MS: i64 = 86_400_000;
+/// The number of topics that the status names.
+const MAX_NAMED: usize = 10;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_CONNECTIONS: usize = 16;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -48,10 +55,14 @@ struct Observed {
     lag: i64,
     bytes: u64,
     gaps: u64,
+    failed_topics: usize,
+    warnings: Vec<String>,
+    countdown: Countdown,
     topic: Option<String>,
     store_problem: Option<String>,
     obstacle: Option<String>,
     logged_problem: Option<Instant>,
+    logged_progress: Option<Instant>,
 }
 
 impl Monitor {
@@ -70,6 +81,8 @@ impl Monitor {
         let (observed, mut status) = (self.observed.lock(), BackupStatus::default());
         (status.name, status.reported_ms) = (self.name.clone(), now_ms());
         (status.point_ms, status.gaps) = (observed.point_ms, observed.gaps);
+        status.failed_topics = observed.failed_topics;
+        status.warnings.clone_from(&observed.warnings);
         let is_late =
             status.reported_ms - observed.aged_from_ms.unwrap_or_default().max(self.started_ms) > LATE_MS;
         let problem = observed.store_problem.as_ref().or(observed.obstacle.as_ref());
@@ -88,6 +101,12 @@ impl Monitor {
                 "gauge",
                 "The source's offsets that have not been read yet.",
                 observed.lag as f64,
+            ),
+            (
+                "failed_topics",
+                "gauge",
+                "The topics that the last restore point goes on without.",
+                observed.failed_topics as f64,
             ),
             ("bytes_total", "counter", "The stored batches, before compression.", observed.bytes as f64),
             (
@@ -156,7 +175,10 @@ impl Monitor {
         }
         (observed.point_ms, observed.gaps, observed.store_problem) = (point_ms, state.counters.gaps, None);
         observed.bytes += batch_bytes;
-        observed.topic = state.tails.keys().next().map(|(topic, _)| topic.clone());
+        observed.failed_topics = state.point.left_out.len();
+        observed.warnings = warnings(&state.point);
+        let mut topics = state.tails.keys().map(|(topic, _)| topic);
+        observed.topic = topics.find(|topic| !state.point.left_out.contains_key(*topic)).cloned();
         drop(observed);
         if let Some(time) = point_ms.filter(|_| is_notable).map(format_time) {
             let (topics, partitions) = (state.point.topics.len(), state.point.partitions.len());
@@ -171,8 +193,17 @@ impl Monitor {
 
     pub(crate) fn observe(&self, lag: i64, problem: Option<String>) {
         let mut observed = self.observed.lock();
-        (observed.lag, observed.obstacle) = (lag, problem);
+        observed.lag = lag;
+        observed.obstacle = problem;
+        // Only the first point of a run can be far away.
+        let is_catching_up = !observed.has_own_point && lag > 0;
+        let time_left = observed.countdown.observe("lag", lag.unsigned_abs(), Instant::now());
+        let time_left = time_left.filter(|it| is_catching_up && !it.is_empty());
+        let is_due = observed.logged_progress.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL);
+        let time_left =
+            time_left.filter(|_| is_due).inspect(|_| observed.logged_progress = Some(Instant::now()));
         drop(observed);
+        time_left.inspect(|time_left| self.log(&format!("copying: {lag} offsets to go{time_left}")));
         self.log_problem();
     }
 
@@ -186,6 +217,17 @@ impl Monitor {
             self.log(&format!("no new restore point: {problem}; the lag is {lag} offsets; still trying"));
         }
     }
+}
+
+/// Returns what a restore of the point would lack.
+fn warnings(point: &SavedPoint) -> Vec<String> {
+    let recent = point.histories_since(now_ms() - NEWS_MS).filter(|old| point.must_choose(old));
+    let mut warnings = describe_histories(recent);
+    warnings.truncate(MAX_NAMED);
+    warnings.extend(point.left_out.values().take(MAX_NAMED).map(ToString::to_string));
+    warnings
+        .extend(point.head.as_ref().and_then(|head| head.hidden_groups.as_deref()).map(without_coordinators));
+    warnings
 }
 
 impl fmt::Debug for Monitor {

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_admin::backups::GROUP_PREFIX;
-use ottla_admin::capture::{CaptureEvent, Resume, SourceTopic};
+use ottla_admin::capture::{CaptureEvent, Resume, SourceTopic, TopicFilter};
 use ottla_base::uuid_text;
-use ottla_import::{PartitionId, Point, Position};
+use ottla_import::{PartitionId, Point, Position, TopicPoint};
 
 use crate::format::data::{Pack, batches};
 use crate::format::manifest::DataRef;
 use crate::format::state::{
     Access, Lineage, PartitionKey, PointHead, SavedPartition, SavedPoint, SavedTopic, State, Tail,
 };
-use crate::{Error, ErrorKind, Gap, Result, format_time};
+use crate::{Error, ErrorKind, Gap, Result, describe_histories, format_time};
 
 /// The time between stored points, with and without new records. The capture offers one each second.
 const BUSY_POINT_MS: i64 = 1_500;
@@ -47,7 +47,7 @@ impl Update {
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub seeks: Vec<(PartitionId, Option<Resume>)>,
-    pub warning: Option<String>,
+    pub warnings: Vec<String>,
 }
 
 pub(crate) struct Recorder {
@@ -55,13 +55,18 @@ pub(crate) struct Recorder {
     topics: BTreeMap<String, SavedTopic>,
     tails: BTreeMap<PartitionKey, Tail>,
     next_copy: u64,
-    /// The time of the last recorded point.
-    point_ms: Option<i64>,
+    filter: TopicFilter,
+    /// The last recorded point.
+    last: SavedPoint,
     has_new_records: bool,
+    /// Whether this process has recorded no point yet.
+    is_first_point: bool,
     is_clock_behind: bool,
     /// The latest point, which waits for the next one to tell how far the schemas go.
     held: Option<Point>,
     pub access: Access,
+    /// Why the source's points may lack groups.
+    pub hidden_groups: Option<String>,
     /// Why the latest point was not recorded.
     pub obstacle: Option<String>,
     // The rest is for the next update.
@@ -76,17 +81,20 @@ fn key_of(partition: &PartitionId) -> PartitionKey {
 }
 
 impl Recorder {
-    pub(crate) fn new(state: &State, schemas_topic: &str) -> Recorder {
+    pub(crate) fn new(state: &State, schemas_topic: &str, filter: TopicFilter) -> Recorder {
         Recorder {
             schemas_topic: schemas_topic.to_owned(),
             topics: BTreeMap::new(),
             tails: state.tails.clone(),
             next_copy: state.counters.next_copy,
-            point_ms: state.point.time_ms(),
+            filter,
+            last: state.point.clone(),
             has_new_records: true,
+            is_first_point: true,
             is_clock_behind: false,
             held: None,
             access: Access::default(),
+            hidden_groups: None,
             obstacle: None,
             pack: Pack::default(),
             changed: BTreeSet::new(),
@@ -100,7 +108,7 @@ impl Recorder {
     }
 
     pub(crate) fn point_ms(&self) -> Option<i64> {
-        self.point_ms
+        self.last.time_ms()
     }
 
     pub(crate) fn handle(&mut self, event: CaptureEvent, now_ms: i64) -> Result<Effects> {
@@ -117,7 +125,7 @@ impl Recorder {
                 if is_gap {
                     let (topic, partition) = key_of(&partition);
                     let gap = Gap { time_ms: now_ms, topic, partition, from, to };
-                    effects.warning = Some(format!("gap: {gap}; no restore point has them"));
+                    effects.warnings.push(format!("gap: {gap}; no restore point has them"));
                     self.gaps.push(gap);
                 }
             }
@@ -126,7 +134,7 @@ impl Recorder {
                 let next = resume.map_or("copying the partition again".to_owned(), |resume| {
                     format!("continuing from offset {}", resume.position.offset)
                 });
-                effects.warning = Some(format!(
+                effects.warnings.push(format!(
                     "the source has lost the last copied records of {partition}, as after an unclean election; {next}; \
                      earlier restore points keep them"
                 ));
@@ -134,21 +142,21 @@ impl Recorder {
             }
             CaptureEvent::Stale(partition) => {
                 self.restart(&partition, now_ms);
-                effects.warning = Some(format!(
+                effects.warnings.push(format!(
                     "the copy of {partition} has lagged for longer than delete.retention.ms; copying the partition again"
                 ));
                 effects.seeks.push((partition, None));
             }
             CaptureEvent::Point(point) => {
-                let ahead = self.point_ms.filter(|last| last.saturating_sub(now_ms) > CLOCK_STEP_MS);
+                let ahead = self.point_ms().filter(|last| last.saturating_sub(now_ms) > CLOCK_STEP_MS);
                 let was_behind = std::mem::replace(&mut self.is_clock_behind, ahead.is_some());
-                effects.warning = ahead.filter(|_| !was_behind).map(format_time).map(|time| {
+                effects.warnings.extend(ahead.filter(|_| !was_behind).map(format_time).map(|time| {
                     format!(
                         "the clock is behind the last restore point, {time}; new points get the following milliseconds, so \
                          an earlier --at does not find them; correct the clock, or use another URL if it was wrong before"
                     )
-                });
-                self.offer(point);
+                }));
+                effects.warnings.extend(self.offer(point));
             }
             _ => return Err(Error::new(ErrorKind::Cluster, "the capture returned an unknown event")),
         }
@@ -201,7 +209,7 @@ impl Recorder {
             let partition = PartitionId::new(key.0.as_str(), key.1);
             // A copy that is empty in a point has begun too, so offsets that are missing later are a gap.
             let has_begun = |tail: &&Tail| tail.end > 0 || tail.began_ms.is_none();
-            let resume = self.tails.get(&key).filter(has_begun).map(|tail| self.resume(tail, now_ms));
+            let resume = self.tails.get(&key).filter(has_begun).map(|tail| self.resume(&key.0, tail, now_ms));
             if resume.is_none() {
                 self.begin(key, now_ms);
             }
@@ -210,11 +218,12 @@ impl Recorder {
         added.into_iter().map(seek).collect()
     }
 
-    fn resume(&self, tail: &Tail, now_ms: i64) -> Resume {
+    fn resume(&self, topic: &str, tail: &Tail, now_ms: i64) -> Resume {
+        let current_at_ms = tail.began_ms.or(self.last.current_at_ms(topic));
         Resume {
             position: Position { offset: tail.end, last_epoch: tail.epoch.map(|(epoch, _)| epoch) },
             // A time in the future does not show how long the copy has lagged.
-            current_at_ms: tail.began_ms.or(self.point_ms).filter(|ms| *ms <= now_ms).unwrap_or_default(),
+            current_at_ms: current_at_ms.filter(|ms| *ms <= now_ms).unwrap_or_default(),
         }
     }
 
@@ -257,7 +266,7 @@ impl Recorder {
         lineage.ancestors.push((std::mem::replace(&mut lineage.copy, self.new_copy()), source.offset));
         lineage.ancestors.iter_mut().for_each(|(_, end)| *end = source.offset.min(*end));
         (tail.end, self.held) = (source.offset, None);
-        let resume = self.resume(&tail, now_ms);
+        let resume = self.resume(&key.0, &tail, now_ms);
         self.tails.insert(key.clone(), tail);
         self.changed.insert(key);
         Some(resume)
@@ -292,14 +301,18 @@ impl Recorder {
     }
 
     /// A capture reads the ends of all topics at once, so a record may be in a point without the schema that was registered just
-    /// before it. A point therefore takes the schemas from the next one.
-    fn offer(&mut self, latest: Point) {
+    /// before it. A point therefore takes the schemas from the next one. Returns the lines for the log.
+    fn offer(&mut self, latest: Point) -> Vec<String> {
         let name = &self.schemas_topic;
         let point = match latest.topics.get(name).cloned() {
-            None => latest,
+            None => {
+                self.held = None;
+                latest
+            }
             Some(schemas) => {
                 let time_ms = latest.time_ms;
-                let Some(mut held) = self.held.replace(latest) else { return };
+                let Some(mut held) = self.held.replace(latest) else { return Vec::new() };
+                held.left_out.remove(name);
                 if held.topics.insert(name.clone(), schemas.clone()) != Some(schemas) {
                     held.time_ms = time_ms;
                     held.next_producer_id = self.held.as_ref().map_or(0, |latest| latest.next_producer_id);
@@ -309,36 +322,26 @@ impl Recorder {
         };
         let interval = if self.has_new_records { BUSY_POINT_MS } else { IDLE_POINT_MS };
         // A clock that was set back must not stop the points.
-        if self.point_ms.is_some_and(|last| (last..last.saturating_add(interval)).contains(&point.time_ms)) {
-            return;
+        if self.point_ms().is_some_and(|last| (last..last.saturating_add(interval)).contains(&point.time_ms))
+        {
+            return Vec::new();
         }
-        self.obstacle = self.record(point).err();
+        let recorded = self.record(point);
+        self.obstacle = recorded.as_ref().err().cloned();
+        recorded.unwrap_or_default()
     }
 
-    fn record(&mut self, point: Point) -> Result<(), String> {
-        let time_ms = point.time_ms.max(self.point_ms.map_or(i64::MIN, |last| last.saturating_add(1)));
-        let schemas_topic = self.schemas_topic.clone();
-        let head = PointHead { time_ms, next_producer_id: point.next_producer_id, schemas_topic };
+    /// Returns the lines for the log, or why the point cannot be recorded.
+    fn record(&mut self, point: Point) -> Result<Vec<String>, String> {
+        let head = PointHead {
+            time_ms: point.time_ms.max(self.point_ms().map_or(i64::MIN, |last| last.saturating_add(1))),
+            next_producer_id: point.next_producer_id,
+            schemas_topic: self.schemas_topic.clone(),
+            hidden_groups: self.hidden_groups.clone(),
+        };
         let mut saved = SavedPoint { head: Some(head), access: self.access.clone(), ..SavedPoint::default() };
         for (name, topic) in point.topics {
-            let known = self.topics.get(&name).filter(|known| known.id == topic.id);
-            let known = known.ok_or_else(|| format!("the topic {name} has changed"))?;
-            saved.topics.insert(
-                name.clone(),
-                SavedTopic { partitions: topic.partitions.len() as i32, ..known.clone() },
-            );
-            for (index, mut point) in (0..).zip(topic.partitions) {
-                let key = (name.clone(), index);
-                let tail = self.tails.get(&key).filter(|tail| {
-                    let is_copied = point.end_offset <= tail.end || point.log_start >= point.end_offset;
-                    is_copied && tail.start <= point.end_offset
-                });
-                let tail =
-                    tail.ok_or_else(|| format!("the copy of {name}-{index} does not have the source's end"))?;
-                // A new leader's log start offset may be lower than the old one's.
-                point.log_start = point.log_start.max(tail.start).min(point.end_offset);
-                saved.partitions.insert(key, SavedPartition { lineage: tail.lineage.clone(), point });
-            }
+            self.add_topic(&mut saved, name, topic)?;
         }
         for (group, topics) in point.groups.into_iter().filter(|(group, _)| !group.starts_with(GROUP_PREFIX))
         {
@@ -346,6 +349,51 @@ impl Recorder {
                 .offsets
                 .extend(topics.into_iter().map(|(topic, offsets)| ((group.clone(), topic), offsets)));
         }
+        self.advance_tails(&saved);
+        let is_same = |name: &str, id: &str| self.topics.get(name).is_none_or(|topic| topic.id == id);
+        saved.inherit(&self.last, point.left_out, is_same);
+        let endings = saved.note_endings(&self.last, |name| self.filter.matches(name));
+
+        let mut lines: Vec<String> =
+            describe_histories(&endings).iter().map(|it| format!("new history: {it}")).collect();
+        for (name, left_out) in &saved.left_out {
+            if self.is_first_point || !self.last.left_out.contains_key(name) {
+                lines.push(format!("{left_out}; the restore points go on without it until it recovers"));
+            }
+        }
+        let is_back =
+            |name: &&String| saved.topics.contains_key(*name) && !saved.left_out.contains_key(*name);
+        let recovered = self.last.left_out.keys().filter(is_back);
+        lines.extend(recovered.map(|name| format!("the topic {name} is in the restore points again")));
+        self.last = saved.clone();
+        self.point = Some(saved);
+        self.has_new_records = false;
+        self.is_first_point = false;
+        Ok(lines)
+    }
+
+    fn add_topic(&self, saved: &mut SavedPoint, name: String, topic: TopicPoint) -> Result<(), String> {
+        let known = self.topics.get(&name).filter(|known| known.id == topic.id);
+        let known = known.ok_or_else(|| format!("the topic {name} has changed"))?;
+        let partitions = topic.partitions.len() as i32;
+        for (index, mut point) in (0..).zip(topic.partitions) {
+            let key = (name.clone(), index);
+            let tail = self.tails.get(&key).filter(|tail| {
+                let is_copied = point.end_offset <= tail.end || point.log_start >= point.end_offset;
+                is_copied && tail.start <= point.end_offset
+            });
+            let tail =
+                tail.ok_or_else(|| format!("the copy of {name}-{index} does not have the source's end"))?;
+            // A new leader's log start offset may be lower than the old one's.
+            point.log_start = point.log_start.max(tail.start).min(point.end_offset);
+            saved.partitions.insert(key, SavedPartition { lineage: tail.lineage.clone(), point });
+        }
+        saved.topics.insert(name, SavedTopic { partitions, ..known.clone() });
+        Ok(())
+    }
+
+    /// Records that no later point needs what precedes this one's log start offsets.
+    fn advance_tails(&mut self, saved: &SavedPoint) {
         for (key, partition) in &saved.partitions {
             let Some(tail) = self.tails.get_mut(key) else { continue };
             let start = partition.point.log_start.min(tail.end);
@@ -355,7 +403,5 @@ impl Recorder {
                 self.changed.insert(key.clone());
             }
         }
-        (self.point, self.point_ms, self.has_new_records) = (Some(saved), Some(time_ms), false);
-        Ok(())
     }
 }

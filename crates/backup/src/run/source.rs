@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_admin::capture::{Capture, CaptureEvent, CaptureOptions, Resume, TopicFilter};
+use ottla_admin::capture::{Capture, CaptureEvent, CaptureOptions, Resume, without_coordinators};
 use ottla_admin::{Admin, ErrorCode};
 use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
@@ -30,6 +30,8 @@ pub(crate) trait Source {
     fn end(&self, partition: &PartitionId) -> Option<i64>;
     fn obstacle(&self) -> Option<String>;
     fn access(&self) -> Access;
+    /// Returns why the points may lack groups.
+    fn hidden_groups(&self) -> Option<String>;
 }
 
 pub(crate) struct ClusterSource {
@@ -42,14 +44,7 @@ pub(crate) struct ClusterSource {
 }
 
 impl ClusterSource {
-    pub(crate) fn start(
-        cluster: &Cluster,
-        topics: TopicFilter,
-        next_producer_id: i64,
-        monitor: &Arc<Monitor>,
-    ) -> Self {
-        let mut options = CaptureOptions::new(topics);
-        options.next_producer_id = next_producer_id;
+    pub(crate) fn start(cluster: &Cluster, options: CaptureOptions, monitor: &Arc<Monitor>) -> Self {
         let (sender, access) = watch::channel(None);
         let tasks = [
             Task::spawn(poll_access(Admin::new(cluster), sender, monitor.clone())),
@@ -72,10 +67,7 @@ impl Source for ClusterSource {
             && let Some(why) = self.capture.hidden_coordinators()
             && let Some(monitor) = self.monitor.take()
         {
-            monitor.log(&format!(
-                "{why}; restore points have only the topics and groups that the principal may describe, and need a moment \
-                 without open transactions; for a complete backup, allow READ on all topics"
-            ));
+            monitor.log(&without_coordinators(&why));
         }
         Ok(event)
     }
@@ -95,10 +87,14 @@ impl Source for ClusterSource {
     fn access(&self) -> Access {
         self.access.borrow().clone().unwrap_or_default()
     }
+
+    fn hidden_groups(&self) -> Option<String> {
+        self.capture.hidden_coordinators()
+    }
 }
 
 /// Returns no ACLs for a cluster without an authorizer.
-async fn read_acls(admin: &Admin) -> ottla_admin::Result<Vec<Acl>> {
+pub(crate) async fn read_acls(admin: &Admin) -> ottla_admin::Result<Vec<Acl>> {
     let resources = match admin.describe_acls(None).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
         result => result?,
@@ -119,7 +115,7 @@ async fn read_acls(admin: &Admin) -> ottla_admin::Result<Vec<Acl>> {
     Ok(acls)
 }
 
-async fn read_quotas(admin: &Admin) -> ottla_admin::Result<Vec<Quota>> {
+pub(crate) async fn read_quotas(admin: &Admin) -> ottla_admin::Result<Vec<Quota>> {
     let described = admin.describe_client_quotas(Vec::new(), &[]).await?.into_iter();
     let quotas = described.map(|quota| Quota {
         entity: quota.entity.into_iter().map(|(kind, name)| (kind.name().to_owned(), name)).collect(),

@@ -1,5 +1,6 @@
 //! Backs up histories with accidents, kills and damage, and compares every restore point with the source.
 
+mod bad_day;
 mod support;
 
 use std::collections::BTreeMap;
@@ -79,7 +80,8 @@ async fn stored(key: Option<Key>, moments: &[Moment]) -> Contents {
 }
 
 async fn prune(objects: &Objects, key: Option<Key>, before_ms: i64) -> crate::Result<crate::Pruned> {
-    Backup::open(objects, key).await?.prune(before_ms, false).await
+    let options = crate::PruneOptions { deletes_old_histories: true, ..Default::default() };
+    Backup::open(objects, key).await?.prune_with(before_ms, options).await
 }
 
 #[tokio::test]

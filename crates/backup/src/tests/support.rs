@@ -35,12 +35,22 @@ pub(super) struct Memory {
     listed: Option<Contents>,
     ignores_conditions: bool,
     may_delete: bool,
+    /// The number of bytes that fit.
+    capacity: Option<usize>,
     /// The number of calls before the process dies.
     calls_left: Mutex<usize>,
 }
 
 pub(super) fn objects(contents: &Contents, may_delete: bool, calls: usize) -> Objects {
     Memory { may_delete, calls_left: calls.into(), ..Memory::of(contents) }.objects()
+}
+
+pub(super) fn size(contents: &Contents) -> usize {
+    contents.lock().values().map(Bytes::len).sum()
+}
+
+pub(super) fn limited(contents: &Contents, capacity: usize, calls: usize) -> Objects {
+    Memory { capacity: Some(capacity), calls_left: calls.into(), ..Memory::of(contents) }.objects()
 }
 
 pub(super) fn unconditional(contents: &Contents) -> Objects {
@@ -96,6 +106,9 @@ impl Store for Memory {
 
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.call()?;
+        if self.capacity.is_some_and(|capacity| size(&self.contents) + bytes.len() > capacity) {
+            return Err(StoreError::full("no space left"));
+        }
         let mut contents = self.contents.lock();
         if self.ignores_conditions || !contents.contains_key(key) {
             contents.insert(key.to_owned(), bytes);
@@ -177,6 +190,8 @@ impl Log {
 pub(super) struct Moment {
     pub time_ms: i64,
     pub topics: BTreeMap<String, (u128, Vec<Log>)>,
+    /// The topics that cannot be read.
+    pub sick: Vec<&'static str>,
 }
 
 impl Moment {
@@ -206,6 +221,10 @@ impl Moment {
         let mut point = Point::default();
         point.time_ms = self.time_ms;
         for (name, (id, logs)) in &self.topics {
+            if self.sick.contains(&name.as_str()) {
+                point.left_out.insert(name.clone(), "it has no leader".to_owned());
+                continue;
+            }
             let topic = TopicPoint::new(
                 uuid_text::encode(&Uuid::from_u128(*id)),
                 logs.iter().map(Log::point).collect(),
@@ -255,7 +274,7 @@ impl Replay {
             });
             return Some(CaptureEvent::Topics(topics.collect()));
         }
-        for (partition, log) in moment.logs() {
+        for (partition, log) in moment.logs().filter(|(id, _)| !moment.sick.contains(&&*id.topic)) {
             let position = self.positions.get_mut(&partition).expect("every partition gets a seek");
             let from = position.map_or(0, |position| position.offset);
             if let Some(epoch) = position.and_then(|position| position.last_epoch) {
@@ -310,6 +329,10 @@ impl Source for Replay {
 
     fn access(&self) -> Access {
         Access { acls: None, quotas: Some(Vec::new()) }
+    }
+
+    fn hidden_groups(&self) -> Option<String> {
+        None
     }
 }
 

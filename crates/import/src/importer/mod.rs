@@ -3,6 +3,7 @@
 //! The [`Importer`] keeps nothing that must survive a kill. Its progress is the destination's logs and the topics'
 //! [`ImportState`]s, so a new importer that is given the same point continues at any step.
 
+mod isolation;
 mod queue;
 #[cfg(test)]
 mod regressions;
@@ -19,7 +20,7 @@ use ottla_base::mutant;
 use uuid::Uuid;
 
 use crate::command::{Command, Report, Request, Verdict};
-use crate::{GroupOffsets, ImportState, PartitionId, Phase, Point, Position, TopicChange};
+use crate::{GroupOffsets, ImportState, PartitionId, Phase, Point, Position, TopicChange, TopicPoint};
 use queue::Queue;
 use release::Release;
 
@@ -118,6 +119,8 @@ struct Partition {
     is_finishing: bool,
     /// The time since which the leader reports another import state.
     wrong_state_ms: Option<i64>,
+    /// The time since which it has committed nothing although it has been sent batches, and the latest cause.
+    failing: Option<(i64, String)>,
 }
 
 /// Imports the topics of one restore or mirror.
@@ -137,6 +140,10 @@ pub struct Importer {
     events: VecDeque<Event>,
     obstacle: Option<String>,
     has_failed: bool,
+    /// Whether a partition's fatal failure is retried instead of stopping the importer.
+    isolates_failures: bool,
+    /// The time of the last poll.
+    polled_ms: i64,
 }
 
 impl Importer {
@@ -199,12 +206,14 @@ impl Importer {
 
     /// Returns whether the destination has committed every record of the point.
     pub fn has(&self, point: &Point) -> bool {
-        point.topics.iter().all(|(name, topic)| {
-            let name: Arc<str> = name.as_str().into();
-            (0..).zip(&topic.partitions).all(|(index, it)| {
-                self.committed(&PartitionId::new(name.clone(), index))
-                    .is_some_and(|committed| committed >= it.end_offset || it.log_start >= it.end_offset)
-            })
+        point.topics.iter().all(|(name, topic)| self.has_topic(name, topic))
+    }
+
+    pub(crate) fn has_topic(&self, name: &str, topic: &TopicPoint) -> bool {
+        let name: Arc<str> = name.into();
+        (0..).zip(&topic.partitions).all(|(index, it)| {
+            self.committed(&PartitionId::new(name.clone(), index))
+                .is_some_and(|committed| committed >= it.end_offset || it.log_start >= it.end_offset)
         })
     }
 
@@ -244,6 +253,7 @@ impl Importer {
         if self.has_failed {
             return Vec::new();
         }
+        self.polled_ms = now_ms;
         let mut actions = std::mem::take(&mut self.notices);
         self.poll_release(now_ms, &mut actions);
         for id in std::mem::take(&mut self.due) {
@@ -327,6 +337,7 @@ impl Importer {
             }
             _ => Ok(report),
         });
+        let result = self.note_progress(id, result, now_ms);
         match self.checked(result) {
             Some(report) if is_finishing => self.handle_finish(id, &report, now_ms),
             Some(report) if self.release.is_none() => self.handle_copy(id, &report),

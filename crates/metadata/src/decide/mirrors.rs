@@ -9,8 +9,6 @@ use crate::image::config::{ConfigMap, UNCLEAN_LEADER_ELECTION};
 const TOPIC_PREFIX: &str = "__ottla_mirror.";
 pub(super) const KEY_PREFIX: &str = "ottla.mirror.";
 const SOURCE: &str = "ottla.mirror.source";
-/// The recorded points are valid only for the topics that these select.
-const FIXED: [&str; 3] = [SOURCE, "ottla.mirror.topics", "ottla.mirror.exclude"];
 /// Either one could lose the point at which a release has begun.
 const NEVER_ENABLED: [&str; 2] = ["remote.storage.enable", UNCLEAN_LEADER_ELECTION];
 
@@ -59,8 +57,8 @@ impl View<'_> {
                 refuse(format!("{key} can be set only on a mirror's topic. Use ottla mirror create."))
             });
         }
-        if let Some(key) = old.and_then(|old| FIXED.into_iter().find(|key| old.get(*key) != new.get(*key))) {
-            return refuse(format!("{key} of {topic} cannot be changed. Create another mirror instead."));
+        if old.is_some_and(|old| old.get(SOURCE) != new.get(SOURCE)) {
+            return refuse(format!("{SOURCE} of {topic} cannot be changed. Create another mirror instead."));
         }
         if topic == TOPIC_PREFIX || !new.contains_key(SOURCE) {
             return refuse(format!(

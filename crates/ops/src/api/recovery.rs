@@ -43,6 +43,8 @@ struct BackupRow {
     gaps: u64,
     /// Why there is no newer restore point.
     problem: Option<String>,
+    /// What a restore would lack, such as the topics that the restore points go on without.
+    warnings: Vec<String>,
 }
 
 /// A mirror into this cluster.
@@ -66,6 +68,8 @@ struct MirrorRow {
     failed_topics: usize,
     /// The first of them.
     failures: Vec<MirrorFailure>,
+    /// What else a failover would lack or change, such as schemas and the offsets of groups.
+    warnings: Vec<String>,
 }
 
 /// A topic that a mirror no longer follows.
@@ -94,6 +98,7 @@ fn backup_row(status: BackupStatus, now_ms: i64) -> BackupRow {
         name: status.name,
         gaps: status.gaps,
         problem: status.problem,
+        warnings: status.warnings,
     }
 }
 
@@ -111,5 +116,6 @@ fn mirror_row(status: MirrorStatus, now_ms: i64) -> MirrorRow {
         state: status.state,
         lag: status.lag,
         problem: status.problem,
+        warnings: status.warnings,
     }
 }

@@ -125,7 +125,7 @@ pub(super) fn convert(error: &object_store::Error, config: &Cloud, access: Acces
         }
         (_, Some(code)) if TRANSIENT.contains(&code) => (Unavailable, retry, "the store returned an error"),
         (Some(507), _) | (_, Some("QuotaExceeded" | "XMinioAdminBucketQuotaExceeded")) => {
-            (Unavailable, outage, "the store is full")
+            (Unavailable, outage, FULL)
         }
         (Some(401), _)
         | (
@@ -147,10 +147,13 @@ pub(super) fn convert(error: &object_store::Error, config: &Cloud, access: Acces
         (None, None) => Error::new(kind, message),
     };
     match lasting {
+        _ if message == FULL => Error::full(error),
         Some(fault) => error.lasting(fault),
         None => error,
     }
 }
+
+const FULL: &str = "the store is full";
 
 pub(super) fn error_code(text: &str) -> Option<&str> {
     let (code, _) = text.split_once("<Code>")?.1.split_once("</Code>")?;

@@ -214,6 +214,7 @@ pub(crate) fn convert(error: io::Error) -> Error {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             Error::new(ErrorKind::Denied, error)
         }
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::full(error),
         _ => Error::new(ErrorKind::Unavailable, error),
     }
 }

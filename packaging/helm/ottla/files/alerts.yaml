@@ -310,6 +310,14 @@ groups:
         annotations:
           summary: "Records were deleted before the backup of {{ $labels.job }} had copied them."
           runbook_url: docs/guides/troubleshooting.md#a-backup-has-a-gap
+      - alert: OttlaBackupTopicsFailed
+        expr: max by (namespace, job, backup) (ottla_backup_failed_topics) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The restore points of the backup {{ $labels.backup }} go on without {{ $value }} topics."
+          runbook_url: docs/guides/troubleshooting.md#a-backup-goes-on-without-a-topic
       - alert: OttlaMirrorPointOld
         expr: >-
           max by (namespace, job, mirror) (ottla_mirror_point_age_seconds) > 300

@@ -41,6 +41,8 @@ pub(in crate::capture) struct FetchInfo {
     pub(in crate::capture) sent_ms: i64,
     /// The size of all records.
     pub(in crate::capture) bytes: usize,
+    /// Whether the response is far below its size limit.
+    pub(in crate::capture) has_space: bool,
 }
 
 /// What a fetcher does next with a partition.
@@ -224,6 +226,11 @@ impl State {
         cursor.is_at_end = cursor.position.offset >= high_watermark;
         if cursor.is_at_end {
             cursor.current_at_ms = info.sent_ms;
+            self.partition_mut(id).into_iter().for_each(|partition| partition.has_caught_up = true);
+        } else if read.is_none() && info.has_space && !is_coordinators(&id.topic) {
+            // Apache Kafka responds like that while its tiered storage is down.
+            let why = format!("the leader of {id} returns no records at offset {from}");
+            self.fail_partition(id, &Failure::Retriable(why));
         }
         if let Some(read) = read.filter(|_| !is_coordinators(&id.topic)) {
             let size = read.bytes.len();
@@ -253,16 +260,20 @@ impl State {
                 self.update_hiding(|hiding| hiding.unreadable = Some(unreadable));
                 NextStep::Fetch
             }
-            Failure::Fatal(_) => {
-                self.fail(failure);
-                NextStep::Pause(LONG_PAUSE)
-            }
             _ => {
-                self.fail(failure);
+                self.fail_partition(id, failure);
+                if matches!(failure, Failure::Fatal(_)) || self.is_left_out(&id.topic) {
+                    return NextStep::Pause(LONG_PAUSE);
+                }
                 self.request_refresh();
                 NextStep::Pause(SHORT_PAUSE)
             }
         }
+    }
+
+    fn fail_partition(&mut self, id: &PartitionId, failure: &Failure) {
+        self.partition_mut(id).into_iter().for_each(|partition| partition.has_caught_up = false);
+        self.fail_topic(&id.topic, failure);
     }
 
     fn diverge(&mut self, id: &PartitionId, source: Position) {

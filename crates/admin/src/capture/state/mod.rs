@@ -2,6 +2,7 @@
 
 mod fetched;
 mod points;
+mod sick;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -22,6 +23,8 @@ use super::{CaptureOptions, Resume};
 use crate::Error;
 pub(super) use fetched::{FetchInfo, NextStep};
 pub(super) use points::{Plan, Surveyed};
+use sick::Sickness;
+pub(super) use sick::patience;
 pub(super) use topics::Layout;
 
 /// A failure that needs the operator is returned once it has lasted this long. ACLs take a moment to reach every broker.
@@ -88,6 +91,8 @@ struct Partition {
     high_watermark: Option<i64>,
     cursor: Option<Cursor>,
     token: u64,
+    /// Whether the cursor has been at the high watermark since the last seek, election or failure.
+    has_caught_up: bool,
 }
 
 #[derive(Debug)]
@@ -107,6 +112,8 @@ pub(super) struct Hiding {
     pub(super) is_denied: bool,
     pub(super) has_groups: bool,
     pub(super) has_transactions: bool,
+    /// A partition that has had no leader for a while.
+    offline: Option<PartitionId>,
 }
 
 pub(super) struct State {
@@ -124,6 +131,10 @@ pub(super) struct State {
     topics: BTreeMap<Arc<str>, Topic>,
     has_topics: bool,
     ignored: BTreeSet<String>,
+    sick: BTreeMap<String, Sickness>,
+    /// The topics of the last point. Another topic is left out if it takes long to catch up.
+    established: Option<BTreeSet<String>>,
+    coordinator_offline_at: Option<Instant>,
     hiding: Hiding,
     /// Why the coordinators' topics are not read.
     hidden: Option<String>,
@@ -156,6 +167,9 @@ impl State {
             topics: BTreeMap::new(),
             has_topics: false,
             ignored: BTreeSet::new(),
+            sick: BTreeMap::new(),
+            established: options.established.clone(),
+            coordinator_offline_at: None,
             hiding: Hiding::default(),
             hidden: None,
             tracker: Tracker::new(options.next_producer_id),
@@ -188,7 +202,10 @@ impl State {
 
     /// Returns whether surveys include the topic.
     fn is_surveyed(&self, topic: &str) -> bool {
-        if is_coordinators(topic) { self.hidden.is_none() } else { !self.ignored.contains(topic) }
+        if is_coordinators(topic) {
+            return self.hidden.is_none();
+        }
+        !self.ignored.contains(topic) && !self.is_left_out(topic)
     }
 
     fn drop_surveys(&mut self) {
@@ -215,6 +232,7 @@ impl State {
         let token = self.next_token;
         let Some(partition) = self.partition_mut(id) else { return };
         partition.token = token;
+        partition.has_caught_up = false;
         partition.cursor.iter_mut().for_each(|cursor| cursor.is_at_end = false);
         if self.is_surveyed(&id.topic) {
             self.unready.insert(id.clone());
@@ -243,6 +261,9 @@ impl State {
         let Some(topic_id) = self.events.delivered_id(id) else { return };
         self.events.cancel_partition(id);
         if self.ignored.remove(&*id.topic) {
+            if self.established.is_some() {
+                self.await_catching_up(&id.topic);
+            }
             self.partition_ids(&id.topic).iter().for_each(|id| self.revalidate(id));
         }
         // The position means nothing in a topic that was created again.
@@ -253,6 +274,7 @@ impl State {
 
     pub(super) fn ignore(&mut self, topic: &str) {
         if !is_coordinators(topic) && self.ignored.insert(topic.to_owned()) {
+            self.sick.remove(topic);
             self.events.cancel_topic(topic);
             self.drop_surveys();
             self.partition_ids(topic).iter().for_each(|id| self.set_cursor(id, None));

@@ -37,7 +37,8 @@ pub(in crate::capture) struct Plan {
 impl State {
     /// Returns the next survey, once every position is validated.
     pub(in crate::capture) fn plan(&self) -> Option<Plan> {
-        if !self.has_topics || !self.unready.is_empty() || !self.events.has_room_for_point() {
+        let is_ready = self.has_topics && self.unready.is_empty() && !self.is_all_left_out();
+        if !is_ready || !self.events.has_room_for_point() {
             return None;
         }
         let mut partitions = Vec::new();
@@ -92,6 +93,7 @@ impl State {
     pub(in crate::capture) fn queue_points(&mut self) {
         while let Some(mut point) = self.tracker.poll() {
             point.groups.retain(|group, _| !group.starts_with(GROUP_PREFIX));
+            self.name_left_out(&mut point);
             self.events.push(CaptureEvent::Point(point));
             (self.point_at, self.failure) = (Instant::now(), None);
         }

@@ -26,7 +26,7 @@ fn layouts(topic_id: u128, epoch: i32) -> BTreeMap<String, Layout> {
 fn set_topic(state: &mut State, topic_id: u128) {
     let configs = [("cleanup.policy", "compact"), ("delete.retention.ms", "1000")];
     let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let topic = SourceTopic { id: Uuid::from_u128(topic_id), partitions: 1, replication_factor: 1, configs };
+    let topic = SourceTopic::new(Uuid::from_u128(topic_id), 1, 1, configs);
     state.set_topics(&layouts(topic_id, 5), Some(BTreeMap::from([("t".to_owned(), topic)])));
 }
 
@@ -60,7 +60,8 @@ fn events(state: &mut State) -> Vec<String> {
 }
 
 fn handle(state: &mut State, data: &PartitionData, sent_ms: i64) -> NextStep {
-    let next = state.handle_fetched(&id(), data, FetchInfo { sent_ms, bytes: 0 }, &mut false);
+    let next =
+        state.handle_fetched(&id(), data, FetchInfo { sent_ms, bytes: 0, has_space: false }, &mut false);
     state.queue_points();
     next
 }
@@ -221,4 +222,62 @@ fn queued_batches_hold_the_fetchers_back_until_they_are_taken_or_cancelled() {
     assert!(!state.events.has_room());
     state.seek(&id(), None);
     assert!(state.events.has_room());
+}
+
+/// Gives the topic `sick` this leader. The leader of `t` is broker 1.
+fn with_sick(leader: i32, epoch: i32) -> BTreeMap<String, Layout> {
+    let mut layouts = layouts(1, 5);
+    let leaders = vec![Leader { id: leader, epoch }];
+    layouts.insert("sick".to_owned(), Layout { id: Uuid::from_u128(2), replication_factor: 1, leaders });
+    layouts
+}
+
+/// Returns the topics of the next point, and those that it goes on without.
+fn next_point(state: &mut State) -> Option<(Vec<String>, Vec<String>)> {
+    state.review_topics();
+    state.plan()?;
+    survey(state, 0);
+    std::iter::from_fn(|| state.events.pop()).find_map(|event| match event {
+        Ok(CaptureEvent::Point(point)) => {
+            Some((point.topics.into_keys().collect(), point.left_out.into_keys().collect()))
+        }
+        _ => None,
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_without_a_leader_is_left_out_after_a_while_and_joins_again() {
+    let mut state = State::new(&CaptureOptions::new(TopicFilter::default()));
+    let layouts = with_sick(-1, 5);
+    let topics = layouts.iter().map(|(name, it)| (name.clone(), SourceTopic::new(it.id, 1, 1, [].into())));
+    state.set_topics(&layouts, Some(topics.collect()));
+    assert_eq!(events(&mut state), ["topics"]);
+    let sick = PartitionId::new("sick", 0);
+    state.seek(&id(), None);
+    state.seek(&sick, None);
+    fetch(&mut state, None, 0, 0);
+    let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+    let wait = |seconds| tokio::time::advance(std::time::Duration::from_secs(seconds));
+
+    assert_eq!(next_point(&mut state), None);
+    wait(11).await;
+    assert_eq!(next_point(&mut state), None, "an election may take this long");
+    wait(1).await;
+    assert_eq!(next_point(&mut state), Some((names(&["t"]), names(&["sick"]))));
+
+    state.set_leaders(&with_sick(1, 6));
+    wait(5).await;
+    assert_eq!(next_point(&mut state), Some((names(&["t"]), names(&["sick"]))), "it has not caught up");
+    let info = FetchInfo { sent_ms: 0, bytes: 0, has_space: false };
+    state.handle_fetched(&sick, &response(None, 0), info, &mut false);
+    assert_eq!(next_point(&mut state), Some((names(&["sick", "t"]), names(&[]))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn there_is_no_point_while_every_topic_is_left_out() {
+    let mut state = sought(None);
+    fetch(&mut state, None, 0, 0);
+    state.leave_out("t", &Failure::Retriable("it may not be read".to_owned()));
+    assert_eq!(next_point(&mut state), None);
+    assert!(state.obstacle().unwrap().contains("it may not be read"));
 }

@@ -91,8 +91,13 @@ impl State {
         let new = Topic { id: layout.id, tombstone_ms: None, partitions: Vec::new() };
         let partitions = &mut self.topics.entry(name.clone()).or_insert(new).partitions;
         let known = partitions.len();
-        let new =
-            |leader: &Leader| Partition { leader: *leader, high_watermark: None, cursor: None, token: 0 };
+        let new = |leader: &Leader| Partition {
+            leader: *leader,
+            high_watermark: None,
+            cursor: None,
+            token: 0,
+            has_caught_up: false,
+        };
         partitions.extend(layout.leaders[known..].iter().map(new));
         let is_read = is_coordinators(&name) && self.hidden.is_none();
         for id in &self.partition_ids(&name)[known..] {
@@ -106,6 +111,8 @@ impl State {
         let is_absent = |topic: &str| !self.topics.contains_key(topic);
         let hidden = if let Some((_, why)) = &self.hiding.unreadable {
             Some(why.clone())
+        } else if let Some(id) = &self.hiding.offline {
+            Some(format!("{id} has no leader at the source"))
         } else if self.hiding.is_denied && (is_absent(OFFSETS_TOPIC) || is_absent(TRANSACTIONS_TOPIC)) {
             Some(format!("the principal may not describe {OFFSETS_TOPIC} or {TRANSACTIONS_TOPIC}"))
         } else if self.hiding.has_groups && is_absent(OFFSETS_TOPIC) {

@@ -1,8 +1,8 @@
-//! Copies the source's batches, and records the points that the destination has committed.
+//! Copies the source's batches, and records the points that the destination has committed. [`Follower`] makes the decisions.
 //!
-//! Three loops share the thread, so that neither the records nor the groups' offsets delay a batch.
+//! Four loops share the thread, so that no batch waits for a record, for the groups' offsets or for the review of the schemas.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,27 +11,32 @@ use ottla_base::clock::now_ms;
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
 use ottla_import::importer::Event;
-use ottla_import::{PartitionId, Point, Position, STATE_KEY};
+use ottla_import::mirror::follow::{Effect, Follower};
+use ottla_import::mirror::{Topics, copies};
+use ottla_import::{PartitionId, STATE_KEY};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::journal::Journal;
-use super::{BROKER_ACLS, HEARTBEAT, Session, topics, with_remedy};
-use crate::capture::{Capture, CaptureEvent, CaptureOptions, Resume, SourceTopic};
-use crate::import::{Destination, TopicPlan};
+use super::{BROKER_ACLS, HEARTBEAT, Session, offsets, with_remedy};
+use crate::capture::{
+    Capture, CaptureEvent, CaptureOptions, Resume, SourceTopic, TopicFilter, without_coordinators,
+};
+use crate::import::{Destination, TopicPlan, is_local};
 use crate::mirrors::logs::is_transient;
-use crate::mirrors::plan::{self, COPY_AGAIN, Topics};
 use crate::mirrors::records::{RecordedPoint, State, Status, TopicStatus};
-use crate::mirrors::source_config;
-use crate::{Admin, Error, ErrorCode, Result};
+use crate::mirrors::review::SchemaReview;
+use crate::mirrors::{plan, source_config};
+use crate::{Admin, Error, ErrorCode, Result, schemas};
 
 /// Nothing more is read while the destination has not committed this much.
 const MAX_QUEUED_BYTES: usize = 32 << 20;
-/// The number of points that wait for their batches to commit, and how often they are checked.
-const MAX_PENDING_POINTS: usize = 4;
+/// How often the points that wait for their batches are checked.
 const POINT_CHECK: Duration = Duration::from_millis(20);
+/// How often the two registries are compared.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two notices of the last point to the replicas, and the same if it has not changed.
 const ADVANCE_INTERVAL: Duration = Duration::from_secs(3);
 const ADVANCE_REPEAT: Duration = Duration::from_secs(60);
@@ -45,65 +50,81 @@ const SOURCE_ACLS: &str = "allow the mirror's principal at the source Read and D
 type SharedPoint = Option<Arc<RecordedPoint>>;
 
 /// What the loops tell each other.
-struct Shared {
+pub(super) struct Shared {
     /// What is to be recorded.
     found: watch::Sender<(Status, SharedPoint)>,
     /// The last point that this session has recorded.
-    durable: watch::Sender<SharedPoint>,
-    offsets_problem: watch::Sender<Option<String>>,
+    pub(super) durable: watch::Sender<SharedPoint>,
+    /// Why offsets are not committed, and the warnings about groups.
+    pub(super) offsets: watch::Sender<(Option<String>, Vec<String>)>,
+    /// The warning about the schemas. The outer `None` means that they have not been reviewed yet.
+    schemas: watch::Sender<Option<Option<String>>>,
 }
 
 /// Returns `Ok` if a new session must begin.
 pub(super) async fn run(session: &Session<'_>, mut journal: Journal<'_>) -> Result<()> {
     let cluster = session.connect().await?;
-    let destination = Destination::connect(&cluster).await?;
+    let mut destination = Destination::connect(&cluster).await?;
+    destination.importer().isolate_failures();
     let last = journal.point().await?.map(Arc::new);
     if journal.status.inherited.is_none() {
         inherit(session, &cluster, &destination, &mut journal.status).await?;
         journal.write().await?;
     }
-    let status = journal.status.clone();
+    let mut status = journal.status.clone();
     let shared = Shared {
         found: watch::Sender::new((status.clone(), None)),
         durable: watch::Sender::new(None),
-        offsets_problem: watch::Sender::new(None),
+        offsets: watch::Sender::default(),
+        schemas: watch::Sender::new(None),
     };
+    let last_offsets = last.as_ref().map(|last| last.point.groups.clone()).unwrap_or_default();
     let copy = async {
-        let mut status = status;
         let source = connect_source(session, &cluster, &mut status).await?;
-        let mut options = CaptureOptions::new(session.definition.filter()?);
+        let filter = session.definition.filter()?.without(status.released.clone());
+        let mut options = CaptureOptions::new(filter.clone());
         options.bytes_per_second = session.latest.borrow().throttle;
         options.awaits_schemas = true;
-        options.next_producer_id = last.as_ref().map_or(0, |last| last.point.next_producer_id);
-        let now = Instant::now();
+        if let Ok(Some(topic)) = schemas::find_topic(&source).await {
+            options.schemas_topic = topic;
+        }
+        if let Some(point) = last.as_ref().map(|last| &last.point) {
+            options.next_producer_id = point.next_producer_id;
+            let current = point.topics.keys().filter(|name| !point.left_out.contains_key(*name));
+            options.established = Some(current.cloned().collect());
+        }
+        let review = review_schemas(
+            session,
+            &shared,
+            source.clone(),
+            status.released.contains(&options.schemas_topic),
+        );
         let copier = Copier {
             session,
             shared: &shared,
             throttle: options.bytes_per_second,
             capture: Capture::start(&source, options),
             source,
+            filter,
             destination,
-            status,
-            last,
-            found: None,
+            follower: Follower::new(&session.owner, status, last),
             selected: BTreeMap::new(),
-            followed: BTreeMap::new(),
             prepared: BTreeMap::new(),
-            dropped: BTreeSet::new(),
-            parked: BTreeMap::new(),
             watched: BTreeMap::new(),
             mismatches: 0,
             retry_at: None,
-            pending: VecDeque::new(),
-            found_at: now,
-            advanced: (None, now),
+            found_at: Instant::now(),
+            advanced: (None, Instant::now()),
         };
-        copier.run().await
+        tokio::select! {
+            result = copier.run() => result,
+            result = review => result,
+        }
     };
     tokio::select! {
         result = copy => result,
         result = record(&mut journal, &shared) => result,
-        result = sync_offsets(session, &shared) => result,
+        result = offsets::run(session, &shared, last_offsets) => result,
     }
 }
 
@@ -114,8 +135,9 @@ async fn inherit(
     destination: &Destination,
     status: &mut Status,
 ) -> Result<()> {
-    let (mut topics, filter) = (destination.topics().await?, session.definition.filter()?);
-    let copies = plan::copies(topics.clone(), &session.owner);
+    let filter = session.definition.filter()?;
+    let mut topics = plan::topics(destination, |name| filter.matches(name)).await?;
+    let copies = copies(topics.clone(), &session.owner);
     let known_ms = session.definition.target()?.current_at_ms;
     let mut wanted = Vec::new();
     for (name, copy) in &copies {
@@ -192,26 +214,29 @@ async fn record(journal: &mut Journal<'_>, shared: &Shared) -> Result<()> {
     }
 }
 
-/// Commits the offsets of the recorded points.
-async fn sync_offsets(session: &Session<'_>, shared: &Shared) -> Result<()> {
-    let mut durable = shared.durable.subscribe();
-    let mut destination = Destination::connect(&session.connect().await?).await?;
+/// Keeps the warning about the schemas current. After a failure, the last one stays.
+async fn review_schemas(
+    session: &Session<'_>,
+    shared: &Shared,
+    source: Cluster,
+    is_released: bool,
+) -> Result<()> {
+    if is_released {
+        shared.schemas.send_replace(Some(None));
+        return std::future::pending().await;
+    }
+    let own = session.connect().await?;
+    let filter = session.definition.filter()?;
+    let mut review = SchemaReview::default();
     loop {
-        let point = durable.borrow_and_update().clone();
-        let result = match point {
-            Some(recorded) => destination.sync_offsets(&recorded.point).await,
-            None => Ok(Vec::new()),
-        };
-        let problem = result
-            .as_ref()
-            .err()
-            .map(|why| with_remedy(&format!("failed to commit offsets: {why}"), BROKER_ACLS));
-        shared.offsets_problem.send_replace(problem);
-        if result.is_ok_and(|active| active.is_empty()) {
-            let _ = durable.changed().await;
-        } else {
-            let _ = timeout(HEARTBEAT, durable.changed()).await;
+        if let Ok(warning) = review.warning(&source, &own, &|name| filter.matches(name)).await {
+            let previous = shared.schemas.send_replace(Some(warning.clone())).flatten();
+            if let Some(warning) = warning.filter(|it| Some(it) != previous.as_ref()) {
+                warn!("[Mirror {}] {warning}", session.definition.name);
+            }
         }
+        shared.schemas.send_modify(|warning| _ = warning.get_or_insert_default());
+        sleep(REVIEW_INTERVAL).await;
     }
 }
 
@@ -219,27 +244,18 @@ struct Copier<'a> {
     session: &'a Session<'a>,
     shared: &'a Shared,
     source: Cluster,
+    filter: TopicFilter,
     capture: Capture,
     throttle: Option<u64>,
     destination: Destination,
-    status: Status,
-    /// The latest point, and the same if this session has found it.
-    last: SharedPoint,
-    found: SharedPoint,
+    follower: Follower,
     /// The source's topics.
     selected: BTreeMap<String, SourceTopic>,
-    /// The topics that are read, with their number of partitions at the source.
-    followed: BTreeMap<String, i32>,
     prepared: BTreeMap<String, TopicPlan>,
-    /// The topics that were followed earlier in this session.
-    dropped: BTreeSet<String>,
-    /// The ends of partitions that the source does not have.
-    parked: BTreeMap<PartitionId, Option<Position>>,
     /// The local topics whose deletion changes what is followed, and for how many ticks one has been absent.
     watched: BTreeMap<String, Uuid>,
     mismatches: u32,
     retry_at: Option<Instant>,
-    pending: VecDeque<Point>,
     found_at: Instant,
     advanced: (SharedPoint, Instant),
 }
@@ -255,21 +271,39 @@ impl Copier<'_> {
                 event = self.capture.next(), if has_room => self.handle(event.map_err(|why| of_source(&why))?).await?,
                 event = self.destination.next() => {
                     match event {
-                        Some(Event::Position(id, position)) => self.seek(id, position),
+                        Some(Event::Position(id, position)) => self.follower.handle_position(id, position),
                         Some(Event::Failed(why)) => return Err(Error::failed(why)),
                         _ => {}
                     }
                     ControlFlow::Continue(())
                 }
-                () = sleep_until(check_at), if !self.pending.is_empty() => {
+                () = sleep_until(check_at), if self.follower.has_pending_points() => {
                     check_at = Instant::now() + POINT_CHECK;
-                    self.take_point();
+                    if self.follower.take_point(self.destination.importer()) {
+                        self.found_at = Instant::now();
+                        self.publish();
+                    }
                     ControlFlow::Continue(())
                 }
                 _ = ticks.tick() => self.tick().await?,
             };
             if flow.is_break() {
                 return Ok(());
+            }
+            self.apply_effects();
+        }
+    }
+
+    fn apply_effects(&mut self) {
+        while let Some(effect) = self.follower.poll_effect() {
+            match effect {
+                Effect::Ignore(name) => self.capture.ignore(&name),
+                Effect::Seek(id, position, current_at_ms) => {
+                    self.capture.seek(&id, position.map(|position| Resume { position, current_at_ms }));
+                }
+                Effect::Warn(name, why) => {
+                    warn!("[Mirror {}] topic {name}: {why}", self.session.definition.name)
+                }
             }
         }
     }
@@ -287,20 +321,11 @@ impl Copier<'_> {
                 appended.map_err(|why| Error::failed(why.to_string()))?;
             }
             CaptureEvent::Skipped { partition, from, to, is_gap } => {
-                let is_gap =
-                    is_gap || topics::is_missed(self.last.as_deref(), &self.status.topics, &partition, to);
-                if self.destination.importer().skip(&partition, from, to) && is_gap {
-                    warn!(
-                        "[Mirror {}] the source has deleted the offsets {from} to {} of {partition} before they were copied",
-                        self.session.definition.name,
-                        to - 1
-                    );
+                if self.follower.handle_skipped(&partition, (from, to), is_gap, self.destination.importer()) {
                     // It is recorded at once, because a later session cannot see a gap that batches follow.
-                    let count = |status: &mut Status| {
+                    self.shared.found.send_modify(|(status, _)| {
                         status.topics.entry(partition.topic.to_string()).or_default().gaps += 1;
-                    };
-                    count(&mut self.status);
-                    self.shared.found.send_modify(|(status, _)| count(status));
+                    });
                 }
             }
             CaptureEvent::Diverged { partition, source } => {
@@ -308,28 +333,25 @@ impl Copier<'_> {
                     "the source has lost records of {partition} from offset {} on, as after an unclean election",
                     source.offset
                 );
-                self.stop(&partition.topic, &why);
+                self.follower.stop(&partition.topic, &why);
+                self.publish();
             }
             CaptureEvent::Stale(partition) => {
                 let why = format!(
                     "{partition} has lagged for longer than delete.retention.ms, and may have missed deletions"
                 );
-                self.stop(&partition.topic, &why);
+                self.follower.stop(&partition.topic, &why);
+                self.publish();
             }
-            CaptureEvent::Point(mut point) => {
-                if !point.topics.keys().all(|name| self.followed.contains_key(name)) {
-                    point = point.renamed(|name| self.followed.contains_key(name).then(|| name.to_owned()));
-                }
-                self.pending.truncate(MAX_PENDING_POINTS - 1);
-                self.pending.push_back(point);
-            }
+            CaptureEvent::Point(point) => self.follower.handle_point(point),
         }
         Ok(ControlFlow::Continue(()))
     }
 
     /// Adds the import states of the source's topics to their settings, for those that are not followed yet.
     async fn read_import_states(&mut self) -> Result<()> {
-        let names = self.selected.keys().filter(|name| !self.followed.contains_key(*name)).cloned().collect();
+        let followed = self.follower.followed();
+        let names = self.selected.keys().filter(|name| !followed.contains_key(*name)).cloned().collect();
         let admin = Admin::new(&self.source);
         for (name, entries) in
             admin.describe_topic_configs(names, Some(&[STATE_KEY])).await.map_err(|why| of_source(&why))?
@@ -347,114 +369,68 @@ impl Copier<'_> {
         Ok(())
     }
 
-    fn seek(&mut self, id: PartitionId, position: Option<Position>) {
-        // Batches that are fetched again may have been compacted because of records after a waiting point.
-        self.pending.clear();
-        if self.followed.get(&*id.topic).is_none_or(|partitions| id.index >= *partitions) {
-            self.parked.insert(id, position);
-            return;
-        }
-        let current_at_ms = self.status.topics.get(&*id.topic).map_or(0, |topic| topic.current_at_ms);
-        self.capture.seek(&id, position.map(|position| Resume { position, current_at_ms }));
-    }
-
-    /// Stops following a topic until its copy is deleted.
-    fn stop(&mut self, name: &str, why: &str) {
-        self.status.topics.entry(name.to_owned()).or_default().is_stopped = true;
-        self.set_problem(name, Some(format!("{why}; {COPY_AGAIN}")));
-        self.unfollow(name);
-        self.publish();
-    }
-
-    fn unfollow(&mut self, name: &str) {
-        self.capture.ignore(name);
-        if self.followed.remove(name).is_some() {
-            self.dropped.insert(name.to_owned());
-            self.pending.clear();
-        }
-    }
-
-    fn set_problem(&mut self, name: &str, problem: Option<String>) {
-        let topic = self.status.topics.entry(name.to_owned()).or_default();
-        if let Some(why) = problem.as_ref().filter(|_| topic.problem != problem) {
-            warn!("[Mirror {}] topic {name}: {why}", self.session.definition.name);
-        }
-        topic.problem = problem;
-    }
-
     /// Creates and changes the copies of the source's topics, and starts or stops reading them.
     async fn follow(&mut self) -> Result<ControlFlow<()>> {
-        check_source(&self.source, &self.status)?;
-        let owner = &self.session.owner;
+        check_source(&self.source, &self.follower.status)?;
         let mut local = self.local_topics().await?;
-        let mut names: BTreeSet<String> = plan::copies(local.clone(), owner).into_keys().collect();
-        names.extend(self.selected.keys().cloned());
-        if self.followed.keys().any(|name| local.get(name).map(|it| it.id) != self.watched.get(name).copied())
-        {
+        let is_replaced = |name: &String| local.get(name).map(|it| it.id) != self.watched.get(name).copied();
+        if self.follower.followed().keys().any(is_replaced) {
             return Ok(ControlFlow::Break(()));
         }
-        self.status.topics.retain(|name, _| names.contains(name));
-        self.note_copies(&names, &local);
-
+        let is_selected = |name: &str| self.filter.matches(name);
+        let Some(wanted) = self.follower.choose(&self.selected, &local, &is_selected, now_ms()) else {
+            return Ok(ControlFlow::Break(()));
+        };
         let mut plans = BTreeMap::new();
-        for name in &names {
-            let (source, status) = (self.selected.get(name), &self.status.topics[name]);
-            let lasting = status.problem.clone().filter(|_| status.is_stopped);
-            match (topics::problem(name, source, &local, owner).or(lasting), source) {
-                (None, _) if self.dropped.contains(name) => return Ok(ControlFlow::Break(())),
-                (None, Some(source)) => {
-                    let mut source = source.clone();
-                    source.configs.remove(STATE_KEY);
-                    // After a failback, the copy may have partitions that the source never had.
-                    source.partitions =
-                        source.partitions.max(local.get(name).map_or(0, |copy| copy.partitions));
-                    plans.insert(name.clone(), self.destination.plan_mirrored(&source));
-                }
-                (problem, _) => {
-                    self.set_problem(name, problem);
-                    self.unfollow(name);
-                }
+        for (name, topic) in wanted {
+            let plan = self.destination.plan_mirrored(&topic);
+            if self.prepared.get(&name) != Some(&plan) {
+                plans.insert(name, plan);
             }
         }
-        plans.retain(|name, plan| self.prepared.get(name) != Some(&*plan));
         self.retry_at = None;
         if !plans.is_empty() {
-            let results = self.destination.prepare(owner, &plans).await;
-            // A point must not lack a topic for a passing reason: the topic's transactions would be partial.
-            if let Some(error) =
-                results.values().filter_map(|it| it.as_ref().err()).find(|it| is_transient(it))
-            {
-                return Err(error.clone());
-            }
-            local = self.await_topics(&plans, &results).await?;
-            self.note_copies(&names, &local);
-            for ((name, plan), result) in plans.into_iter().zip(results.into_values()) {
-                self.start(name, plan, result, &local);
-            }
+            local = self.prepare(plans).await?;
         }
-        self.watched = names
-            .into_iter()
-            .filter_map(|name| Some((local.get(&name)?.id, name)))
-            .map(|(id, name)| (name, id))
-            .collect();
-        for (id, position) in std::mem::take(&mut self.parked) {
-            self.seek(id, position);
-        }
-        if std::mem::replace(&mut self.status.state, State::Mirroring) != State::Mirroring {
-            let definition = self.session.definition;
-            info!(
-                "[Mirror {}] following {} topics of {}",
-                definition.name,
-                self.followed.len(),
-                definition.source
-            );
+        let names = self.follower.status.topics.keys();
+        self.watched = names.filter_map(|name| Some((name.clone(), local.get(name)?.id))).collect();
+        self.follower.seek_parked();
+        if std::mem::replace(&mut self.follower.status.state, State::Mirroring) != State::Mirroring {
+            let (definition, count) = (self.session.definition, self.follower.followed().len());
+            info!("[Mirror {}] following {count} topics of {}", definition.name, definition.source);
         }
         self.publish();
         Ok(ControlFlow::Continue(()))
     }
 
+    /// Brings the copies up to their plans, and returns this cluster's topics afterwards.
+    async fn prepare(&mut self, plans: BTreeMap<String, TopicPlan>) -> Result<Topics> {
+        let results = self.destination.prepare(&self.session.owner, &plans).await;
+        // A point must not lack a topic for a passing reason: the topic's transactions would be partial.
+        if let Some(error) = results.values().filter_map(|it| it.as_ref().err()).find(|it| is_transient(it)) {
+            return Err(error.clone());
+        }
+        let local = self.await_topics(&plans, &results).await?;
+        self.follower.note_copies(&self.selected, &local, now_ms());
+        for ((name, plan), result) in plans.into_iter().zip(results.into_values()) {
+            let failure = result.err().map(|why| format!("failed to create or change the copy: {why}"));
+            let failure = failure.map(|why| with_remedy(&why, BROKER_ACLS));
+            if failure.is_some() {
+                self.retry_at = Some(Instant::now() + PREPARE_RETRY);
+            } else {
+                for note in &plan.notes {
+                    info!("[Mirror {}] topic {name}: {note}", self.session.definition.name);
+                }
+                self.prepared.insert(name.clone(), plan);
+            }
+            let importer = self.destination.importer();
+            self.follower.handle_prepared(&name, &self.selected[&name], &local, failure, importer);
+        }
+        Ok(local)
+    }
+
     async fn local_topics(&self) -> Result<Topics> {
-        self.session.local_topics(&self.destination, self.status.topics.keys()).await
+        self.session.local_topics(&self.destination, self.follower.status.topics.keys()).await
     }
 
     /// Waits until this broker shows the topics that were prepared.
@@ -464,7 +440,7 @@ impl Copier<'_> {
         results: &BTreeMap<String, Result<()>>,
     ) -> Result<Topics> {
         for _ in 0..100 {
-            let local = self.destination.topics().await?;
+            let local = plan::topics(&self.destination, |_| false).await?;
             let is_shown =
                 |name: &String| local.get(name).is_some_and(|copy| copy.partitions >= plans[name].partitions);
             if plans.keys().eq(results.keys())
@@ -477,68 +453,8 @@ impl Copier<'_> {
         Err(Error::failed("the new topics are not listed, perhaps for lack of authorization".to_owned()))
     }
 
-    /// Starts a new status for each topic whose copy is new or gone.
-    fn note_copies(&mut self, names: &BTreeSet<String>, local: &Topics) {
-        let copies = plan::copies(local.clone(), &self.session.owner);
-        for name in names {
-            let (copy, topic) = (copies.get(name), self.status.topics.entry(name.clone()).or_default());
-            let id = copy.map(|copy| uuid_text::encode(&copy.id));
-            if topic.id != id {
-                *topic = TopicStatus { id, current_at_ms: now_ms(), ..TopicStatus::default() };
-            }
-            topic.partitions =
-                copy.map(|it| it.partitions).or(self.selected.get(name).map(|it| it.partitions)).unwrap_or(0);
-        }
-    }
-
-    /// Follows a topic if its copy has all partitions, even if its settings were rejected.
-    fn start(&mut self, name: String, plan: TopicPlan, result: Result<()>, local: &Topics) {
-        let source = self.selected.get(&name);
-        let (partitions, problem) = (
-            source.map_or(0, |it| it.partitions),
-            topics::problem(&name, source, local, &self.session.owner),
-        );
-        match local.get(&name).filter(|copy| problem.is_none() && copy.partitions >= partitions) {
-            Some(copy) if let Some(state) = copy.state.clone() => {
-                self.destination.importer().add_topic(&name, copy.id, state, copy.partitions);
-                self.followed.insert(name.clone(), partitions);
-            }
-            _ => self.unfollow(&name),
-        }
-        let failure = result
-            .err()
-            .map(|why| with_remedy(&format!("failed to create or change the copy: {why}"), BROKER_ACLS));
-        if failure.is_some() {
-            self.retry_at = Some(Instant::now() + PREPARE_RETRY);
-        } else {
-            plan.notes
-                .iter()
-                .for_each(|note| info!("[Mirror {}] topic {name}: {note}", self.session.definition.name));
-            self.prepared.insert(name.clone(), plan);
-        }
-        self.set_problem(&name, problem.or(failure));
-    }
-
-    /// Hands the newest point that the destination has committed to the journal.
-    fn take_point(&mut self) {
-        let importer = self.destination.importer();
-        let Some(newest) = self.pending.iter().rposition(|point| importer.has(point)) else { return };
-        let Some(point) = self.pending.drain(..=newest).next_back() else { return };
-        let (time_ms, names): (_, Vec<String>) = (point.time_ms, point.topics.keys().cloned().collect());
-        let Some(next) = topics::next_point(point, self.last.as_deref(), &self.status.topics) else { return };
-        if !self.found.as_ref().is_some_and(|found| topics::is_unchanged(found, &next)) {
-            self.found = Some(Arc::new(next));
-            self.last = self.found.clone();
-        }
-        for name in names {
-            self.status.topics.entry(name).and_modify(|topic| topic.current_at_ms = time_ms);
-        }
-        (self.status.point_ms, self.found_at) = (Some(time_ms), Instant::now());
-        self.publish();
-    }
-
     async fn tick(&mut self) -> Result<ControlFlow<()>> {
-        check_source(&self.source, &self.status)?;
+        check_source(&self.source, &self.follower.status)?;
         let is_current = self.watched.iter().all(|(name, id)| self.session.host.topic_id(name) == Some(*id));
         self.mismatches = if is_current { 0 } else { self.mismatches + 1 };
         if self.mismatches > 1 {
@@ -556,6 +472,8 @@ impl Copier<'_> {
                 self.advanced = (Some(recorded), Instant::now());
             }
         }
+        self.follower.handle_left_out(self.capture.left_out());
+        self.follower.suspend_stalled(self.destination.importer());
         if self.found_at.elapsed() > Duration::from_millis(1_500) {
             self.publish();
         }
@@ -570,8 +488,8 @@ impl Copier<'_> {
     fn forget_changed_copies(&mut self) -> bool {
         let (Session { host, definition, .. }, count) = (self.session, self.prepared.len());
         self.prepared.retain(|name, plan| {
-            let is_changed = self.followed.contains_key(name)
-                && host.topic_settings(name).is_some_and(|own| topics::has_other_settings(&own, &plan.configs));
+            let is_changed = self.follower.followed().contains_key(name)
+                && host.topic_settings(name).is_some_and(|own| has_other_settings(&own, &plan.configs));
             if is_changed {
                 warn!(
                     "[Mirror {}] topic {name}: its settings differ from the source's, and are set back; change them at the source",
@@ -583,32 +501,73 @@ impl Copier<'_> {
         self.prepared.len() < count
     }
 
-    fn publish(&mut self) {
+    /// Returns the number of the topic's offsets that the destination has not committed.
+    fn lag(&mut self, name: &str) -> Option<i64> {
         let importer = self.destination.importer();
-        for (name, topic) in &mut self.status.topics {
-            let shared: Arc<str> = name.as_str().into();
-            let lag = |index| {
-                let id = PartitionId::new(shared.clone(), index);
-                // A log whose records were all deleted has nothing to commit.
-                let cut = self
-                    .found
-                    .as_ref()
-                    .and_then(|it| it.point.partition(name, index))
-                    .map_or(0, |it| it.end_offset);
-                Some(self.capture.source_end(&id)?.saturating_sub(importer.committed(&id)?.max(cut)).max(0))
-            };
-            topic.lag = self
-                .followed
-                .get(name)
-                .map(|partitions| (0..*partitions).filter_map(lag).fold(0, i64::saturating_add));
+        let topic: Arc<str> = name.into();
+        let lag = |index| {
+            let id = PartitionId::new(topic.clone(), index);
+            // A log whose records were all deleted has nothing to commit.
+            let cut = self.follower.found().and_then(|it| it.point.partition(name, index));
+            let copied = importer.committed(&id)?.max(cut.map_or(0, |it| it.end_offset));
+            Some(self.capture.source_end(&id)?.saturating_sub(copied).max(0))
+        };
+        let partitions = *self.follower.followed().get(name)?;
+        Some((0..partitions).filter_map(lag).fold(0, i64::saturating_add))
+    }
+
+    /// Returns why there is no new point, if that has lasted for a while.
+    fn obstacle(&mut self) -> Option<String> {
+        if self.found_at.elapsed() <= PATIENCE {
+            return None;
+        } else if self.follower.has_only_old_copies() {
+            return Some(
+                "none of its topics can be copied, so it keeps its last point; the topics have the reasons"
+                    .to_owned(),
+            );
         }
-        let obstacle = importer.obstacle().map(|why| with_remedy(&why, BROKER_ACLS));
-        let obstacle =
-            obstacle.or_else(|| self.capture.obstacle()).filter(|_| self.found_at.elapsed() > PATIENCE);
-        let problem = obstacle.or_else(|| self.shared.offsets_problem.borrow().clone());
-        if problem.is_some() || self.status.state == State::Mirroring {
-            self.status.problem = problem;
+        let obstacle = self.destination.importer().obstacle().map(|why| with_remedy(&why, BROKER_ACLS));
+        obstacle.or_else(|| self.capture.obstacle())
+    }
+
+    /// Hands the status and the latest point to the loop that records them.
+    fn publish(&mut self) {
+        let (offsets_problem, group_warnings) = self.shared.offsets.borrow().clone();
+        let problem = self.obstacle().or(offsets_problem);
+        let status = &mut self.follower.status;
+        if problem.is_some() || status.state == State::Mirroring {
+            status.problem = problem;
         }
-        self.shared.found.send_replace((self.status.clone(), self.found.clone()));
+        // Until the first review, the warnings of the previous session stay.
+        if let Some(schemas) = self.shared.schemas.borrow().clone() {
+            let hidden = self.capture.hidden_coordinators().map(|why| without_coordinators(&why));
+            status.warnings = schemas.into_iter().chain(hidden).chain(group_warnings).collect();
+        }
+        let mut status = self.follower.report();
+        for (name, topic) in &mut status.topics {
+            topic.lag = self.lag(name);
+        }
+        self.shared.found.send_replace((status, self.follower.found().cloned()));
+    }
+}
+
+/// Returns whether a copy's own settings differ from the planned ones.
+fn has_other_settings(own: &BTreeMap<String, String>, planned: &BTreeMap<String, String>) -> bool {
+    own.iter().filter(|(key, _)| !is_local(key)).ne(planned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_added_changed_or_removed_setting_is_a_difference() {
+        let settings = |text: &str| -> BTreeMap<String, String> {
+            let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+            pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        };
+        let differs = |own| has_other_settings(&settings(own), &settings("retention.ms=5"));
+        assert!(!differs("ottla.import=x leader.replication.throttled.replicas=* retention.ms=5"));
+        assert_eq!(["", "retention.ms=1", "cleanup.policy=compact retention.ms=5"].map(differs), [true; 3]);
     }
 }

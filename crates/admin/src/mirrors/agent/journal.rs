@@ -87,7 +87,7 @@ impl<'a> Journal<'a> {
             Error::failed(format!("failed to append to {}: {why}", self.log.at))
         })?;
         self.end += count;
-        host.report(self.status.describe(self.session.definition));
+        host.report(records::describe(&self.status, self.session.definition));
         Ok(())
     }
 }

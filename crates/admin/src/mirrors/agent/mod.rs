@@ -5,8 +5,8 @@
 
 mod copy;
 mod journal;
+mod offsets;
 mod release;
-mod topics;
 
 use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
@@ -16,6 +16,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ottla_client::{Cluster, Properties, Security};
+use ottla_import::STATE_KEY;
+use ottla_import::mirror::Topics;
 use ottla_status::recovery::MirrorStatus;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -23,8 +25,8 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::definition::{Definition, owner};
-use super::plan::Topics;
-use super::records::State;
+use super::plan;
+use super::records::{State, describe};
 use crate::import::Destination;
 use crate::{Error, Result};
 use journal::Journal;
@@ -144,7 +146,7 @@ impl Session<'_> {
         let cluster = self.connect().await?;
         let mut journal = Journal::open(self, &cluster).await?;
         if journal.status.state == State::Stopped {
-            self.host.report(journal.status.describe(self.definition));
+            self.host.report(describe(&journal.status, self.definition));
             self.remove_secrets(&cluster).await?;
             cluster.close();
             return pending().await;
@@ -190,14 +192,17 @@ impl Session<'_> {
         Ok(Cluster::connect_secured(&address, &properties, security).await?)
     }
 
-    /// Describes this cluster's topics. Fails if one of `known` exists and is left out, as for a missing ACL.
+    /// Describes this cluster's topics. Fails if one of `known` is read-only and is not listed, as for a missing ACL.
     async fn local_topics(
         &self,
         destination: &Destination,
         mut known: impl Iterator<Item = &String>,
     ) -> Result<Topics> {
-        let topics = destination.topics().await?;
-        match known.find(|name| !topics.contains_key(*name) && self.host.topic_id(name).is_some()) {
+        // The settings of another topic may not be readable, which does not matter.
+        let is_imported =
+            |name: &str| self.host.topic_settings(name).is_some_and(|own| own.contains_key(STATE_KEY));
+        let topics = plan::topics(destination, is_imported).await?;
+        match known.find(|name| !topics.contains_key(*name) && is_imported(name)) {
             Some(name) => Err(Error::failed(format!(
                 "the topic {name} is not listed, perhaps for lack of authorization"
             ))),

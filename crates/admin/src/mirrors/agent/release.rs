@@ -4,25 +4,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_base::clock::now_ms;
-use ottla_base::uuid_text;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_import::importer::Event;
-use ottla_import::{PartitionId, PartitionPoint, Phase, Point, TopicChange, TopicPoint};
+use ottla_import::mirror::release::{ReleasePlan, check_groups, next_topics};
+use ottla_import::mirror::{Reports, copies, releasable};
+use ottla_import::{PartitionId, Phase, Point, TopicChange, TopicPoint};
 use tokio::time::{Instant, interval_at, sleep, timeout};
 use tracing::{info, warn};
 
 use super::journal::Journal;
 use super::{BROKER_ACLS, Session, with_remedy};
 use crate::import::Destination;
-use crate::mirrors::definition::{ReleaseOptions, ReleaseRequest};
+use crate::mirrors::definition::{ReleaseOptions, ReleaseRequest, Selection};
 use crate::mirrors::groups;
 use crate::mirrors::logs::epoch_ends;
-use crate::mirrors::plan::{self, FailoverPlan, Reports, Topics};
+use crate::mirrors::plan::{self, Planned, Planner};
 use crate::mirrors::records::{Release, State};
 use crate::{Admin, Error, Result};
 
-/// How long `--latest` waits for the last appends to commit.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a release waits for exact leader epochs. A failback can do with later ones.
 const EPOCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// A release that has had an obstacle for this many seconds begins again, with current metadata and groups.
@@ -35,63 +34,77 @@ impl Session<'_> {
         journal: &mut Journal<'_>,
         request: &ReleaseRequest,
     ) -> Result<Option<Release>> {
-        let (cluster, options) = (journal.log.cluster.clone(), request.options);
-        let destination = Destination::connect(&cluster).await?;
-        let recorded = journal.point().await?;
-        let copies = plan::releasable(
-            self.local_topics(&destination, journal.status.topics.keys()).await?,
-            &self.owner,
-        );
-        let until = Instant::now() + COMMIT_TIMEOUT;
-        let reports = loop {
-            let reports = plan::inspect(&destination, &copies, &self.owner).await?;
-            if !options.latest
-                || reports.values().all(|it| it.high_watermark >= it.end_offset)
-                || Instant::now() > until
-            {
-                break reports;
-            }
-            sleep(Duration::from_millis(50)).await;
-        };
-        let mut plan = match journal.status.topic_problem().filter(|_| request.is_promotion) {
-            Some(problem) => Err(Error::failed(problem)),
-            None => FailoverPlan::new(&journal.status, recorded.as_ref(), &copies, &reports, options.latest),
-        };
-        let admin = Admin::new(&cluster);
-        if let Ok(plan) = &mut plan {
-            plan.find_groups(&admin, &destination).await?;
-        }
-        let prepared = async { self.prepare_groups(&admin, plan?, options).await };
-        let at = match prepared.await {
-            Ok(plan) => plan.at,
+        let name = &self.definition.name;
+        let admin = Admin::new(&journal.log.cluster);
+        let Planned { scope, reports, plan } = match self.plan_release(journal, &admin, request).await? {
+            Ok(planned) => planned,
             Err(why) => {
-                warn!("[Mirror {}] refused to release the topics: {why}", self.definition.name);
+                warn!("[Mirror {name}] refused to release the topics: {why}");
                 journal.status.refusal = Some((request.id.clone(), why.to_string()));
                 return journal.write().await.map(|()| None);
             }
         };
-        let last_epochs = last_epochs(&cluster, &at.point, &reports).await;
-        let release = Release { time_ms: now_ms(), request: request.clone(), at, last_epochs };
-        (journal.status.state, journal.status.problem) = (State::Stopping, None);
+        let mut release = Release {
+            time_ms: now_ms(),
+            request: ReleaseRequest { is_partial: scope.is_partial(), ..request.clone() },
+            last_epochs: last_epochs(&admin.cluster, &plan.at.point, &reports).await,
+            at: plan.at,
+            ..Release::default()
+        };
+        if let Some(offset) = journal.status.released_offset.take() {
+            release.include(journal.log.record(offset).await?);
+        }
+        journal.status.state = State::Stopping;
+        journal.status.problem = None;
         journal.write_release(&release).await?;
-        let removed = reports.iter().filter_map(|(id, report)| {
-            Some((report.end_offset - release.at.point.partition(&id.topic, id.index)?.end_offset).max(0))
-        });
-        let (name, topics, removed) = (&self.definition.name, copies.len(), removed.sum::<i64>());
+        let (topics, removed) = (plan.topics.len(), plan.topics.iter().map(|it| it.removed).sum::<i64>());
         info!(
             "[Mirror {name}] releasing {topics} topics, and removing {removed} copied records after the point"
         );
+        for group in &plan.rewound_groups {
+            warn!(
+                "[Mirror {name}] the release moves the group {group} backwards, to its offsets at the source"
+            );
+        }
+        for (topic, why) in &scope.offline {
+            warn!("[Mirror {name}] topic {topic} stays read-only: {why}");
+        }
         Ok(Some(release))
     }
 
-    /// Checks the groups, and lowers the offsets of the destination's own.
-    async fn prepare_groups(
+    /// Returns an error if a request has failed, and the inner one if the release is refused.
+    async fn plan_release(
         &self,
+        journal: &Journal<'_>,
         admin: &Admin,
-        plan: FailoverPlan,
-        options: ReleaseOptions,
-    ) -> Result<FailoverPlan> {
-        plan.check_groups(options)?;
+        request: &ReleaseRequest,
+    ) -> Result<Result<Planned>> {
+        let status = &journal.status;
+        let selection = Selection::of(request);
+        let filter = selection.filter().unwrap_or_default();
+        if let Some(problem) = status.topic_problem(&|name| request.is_promotion && filter.matches(name)) {
+            return Ok(Err(Error::failed(problem)));
+        }
+        let destination = Destination::connect(&admin.cluster).await?;
+        let recorded = journal.point().await?;
+        let topics = releasable(self.local_topics(&destination, status.topics.keys()).await?, &self.owner);
+        let planner = Planner { admin, destination: &destination, status, recorded: recorded.as_ref() };
+        let planned = planner.plan(topics, &selection, request.options.latest).await?;
+        let prepare = async {
+            let planned = planned?;
+            if let Some((_, why)) = planned.scope.offline.first_key_value().filter(|_| request.is_promotion) {
+                return Err(Error::failed(format!(
+                    "{why}\n    next: start its brokers, or leave it out with --exclude"
+                )));
+            }
+            self.prepare_groups(admin, &planned.plan, request.options).await.map(|()| planned)
+        };
+        Ok(prepare.await)
+    }
+
+    /// Checks the groups, and lowers the offsets of the destination's own.
+    async fn prepare_groups(&self, admin: &Admin, plan: &ReleasePlan, options: ReleaseOptions) -> Result<()> {
+        check_groups(&plan.active_groups, options)?;
         match groups::commit(admin, &plan.lowered).await {
             Ok(()) => {}
             Err(why) if options.skip_active_groups => {
@@ -103,7 +116,7 @@ impl Session<'_> {
                 )));
             }
         }
-        Ok(plan)
+        Ok(())
     }
 
     /// Releases the topics that are still read-only, at the recorded point.
@@ -115,17 +128,9 @@ impl Session<'_> {
         loop {
             let mut destination = Destination::connect(&cluster).await?;
             let topics = self.local_topics(&destination, release.at.copies.keys()).await?;
-            // A topic whose creation was in flight is released afterwards, because the others may be steps ahead.
-            let (recorded, mut late): (Topics, Topics) = plan::releasable(topics, &self.owner)
-                .into_iter()
-                .partition(|(name, copy)| release.at.copies.get(name) == Some(&uuid_text::encode(&copy.id)));
-            // Those are released empty, so one that the mirror has not created stays read-only instead.
-            late.retain(|_, copy| !journal.status.may_predate(&uuid_text::encode(&copy.id)));
-            let (copies, mut point) = if recorded.is_empty() {
-                (late, Point::default())
-            } else {
-                (recorded, release.at.point.clone())
-            };
+            let topics = releasable(topics, &self.owner);
+            let offline = plan::offline(&Admin::new(&cluster), &topics).await?;
+            let (copies, mut point) = next_topics(&journal.status, release, topics, &offline)?;
             if copies.is_empty() {
                 break;
             }
@@ -142,34 +147,28 @@ impl Session<'_> {
                     destination.change_topic(&name, &change).await?;
                     state = copying;
                 }
-                let source_id = uuid_text::encode(&state.source_topic_id);
-                let cut = point
-                    .topics
-                    .entry(name.clone())
-                    .or_insert_with(|| TopicPoint::new(source_id, Vec::new()));
-                if cut.partitions.len() > copy.partitions as usize {
-                    return Err(Error::failed(format!(
-                        "a broker does not list all partitions of {name} yet"
-                    )));
-                }
-                cut.partitions.resize(copy.partitions as usize, PartitionPoint::new(0, 0));
                 destination.importer().add_topic(&name, copy.id, state, copy.partitions);
             }
             destination.importer().release(&point).map_err(|why| Error::failed(why.to_string()))?;
             drive(&mut destination, journal).await?;
             self.await_metadata(&destination, &point).await?;
         }
-        (journal.status.state, journal.status.problem) = (State::Stopped, None);
-        journal.status.topics.retain(|name, _| release.at.copies.contains_key(name));
+        journal.status.finish(release);
         journal.write().await?;
-        info!("[Mirror {}] has stopped, and its topics are writable", self.definition.name);
+        match release.request.is_partial {
+            true => {
+                info!("[Mirror {}] the selected topics are writable, and it goes on", self.definition.name)
+            }
+            false => info!("[Mirror {}] has stopped, and its topics are writable", self.definition.name),
+        }
         Ok(())
     }
 
     /// Waits until this broker shows the topics as ordinary ones.
     async fn await_metadata(&self, destination: &Destination, point: &Point) -> Result<()> {
         for _ in 0..100 {
-            let copies = plan::copies(destination.topics().await?, &self.owner);
+            let copies =
+                copies(plan::topics(destination, |name| point.topics.contains_key(name)).await?, &self.owner);
             if !copies.keys().any(|name| point.topics.contains_key(name)) {
                 return Ok(());
             }

@@ -6,10 +6,16 @@ use std::io::Read;
 use std::path::Path;
 use std::pin::{Pin, pin};
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use ottla_admin::moves::bytes;
-use ottla_backup::{Backup, Gap, Key, Monitor, RestorePoint, format_time};
+use ottla_admin::progress::Countdown;
+use ottla_backup::{
+    Backup, Gap, Key, LeftOut, Monitor, OldHistory, PruneOptions, RestorePoint, describe_histories,
+    format_time,
+};
 use ottla_base::clock::now_ms;
 use ottla_remote_storage::{Objects, StorageConfig};
 use serde::{Serialize, Serializer};
@@ -69,9 +75,19 @@ impl StoreOptions {
         Ok((Objects::new(config, Handle::current()), key))
     }
 
-    pub(super) async fn open(&self, url: &str) -> Result<Backup, String> {
+    /// Opens the backup. A long pass over its data objects prints its progress, under the name `step`.
+    pub(super) async fn open(&self, url: &str, step: &'static str) -> Result<Backup, String> {
         let (objects, key) = self.locate(url)?;
-        Backup::open(&objects, key).await.map_err(|error| error.to_string())
+        let mut backup = Backup::open(&objects, key).await.map_err(|error| error.to_string())?;
+        let countdown = Mutex::new(Countdown::default());
+        backup.observe(move |done, total| {
+            let time_left =
+                countdown.lock().ok().and_then(|mut it| it.observe(step, total - done, Instant::now()));
+            if let Some(time_left) = time_left {
+                eprintln!("{step}: {}% of {}{time_left}", 100 * done / total.max(1), bytes(total));
+            }
+        });
+        Ok(backup)
     }
 }
 
@@ -79,12 +95,23 @@ pub(super) async fn run(arguments: &BackupArguments) -> Outcome {
     let (store, form) = (&arguments.store, arguments.output.form());
     match &arguments.command {
         Command::Run(options) => copy(options, store, form).await,
-        Command::List(location) => list(&store.open(&location.from).await?, form).await,
-        Command::Verify(location) => verify(&store.open(&location.from).await?, form).await,
-        Command::Prune { from, keep, dry_run, allow_unconditional_writes } => {
-            let mut backup = store.open(from).await?;
+        Command::List(location) => list(&store.open(&location.from, "listing").await?, form).await,
+        Command::Verify(location) => verify(&store.open(&location.from, "verifying").await?, form).await,
+        Command::Prune {
+            from,
+            keep,
+            dry_run,
+            delete_old_histories,
+            delete_first,
+            allow_unconditional_writes,
+        } => {
+            let mut backup = store.open(from, "pruning").await?;
             backup.allow_unconditional_writes(*allow_unconditional_writes);
-            prune(&backup, *keep, *dry_run, form).await
+            let mut options = PruneOptions::default();
+            options.is_dry_run = *dry_run;
+            options.deletes_old_histories = *delete_old_histories;
+            options.deletes_first = *delete_first;
+            prune(&backup, *keep, options, form).await
         }
     }
 }
@@ -132,6 +159,9 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
         (_, Some(time_ms)) => println!("stopped; the last restore point is {}", format_time(time_ms)),
         (_, None) => println!("stopped before the first restore point; the next run continues the copy"),
     }
+    if form == OutputFormat::Text {
+        print_lines("warning", status.warnings);
+    }
     exit()
 }
 
@@ -143,6 +173,8 @@ struct Listed<'a> {
     points: &'a [RestorePoint],
     gaps: &'a [Gap],
     topics: Vec<serde_json::Value>,
+    left_out: &'a [LeftOut],
+    old_histories: &'a [OldHistory],
 }
 
 fn points<S: Serializer>(points: &&[RestorePoint], serializer: S) -> Result<S::Ok, S::Error> {
@@ -150,8 +182,8 @@ fn points<S: Serializer>(points: &&[RestorePoint], serializer: S) -> Result<S::O
     serializer.collect_seq(points.iter().map(shown))
 }
 
-fn print_gaps(gaps: &[Gap]) {
-    gaps.iter().for_each(|gap| println!("gap: {}", plain(&gap.to_string())));
+pub(super) fn print_lines(label: &str, lines: impl IntoIterator<Item = impl ToString>) {
+    lines.into_iter().for_each(|line| println!("{label}: {}", plain(&line.to_string())));
 }
 
 async fn list(backup: &Backup, form: OutputFormat) -> Outcome {
@@ -161,7 +193,12 @@ async fn list(backup: &Backup, form: OutputFormat) -> Outcome {
         let topics =
             listing.topics.iter().map(|(name, count)| serde_json::json!({"name": name, "partitions": count}));
         let (points, gaps) = (&listing.points, &listing.gaps);
-        println!("{}", json(&Listed { cluster_id, encrypted, points, gaps, topics: topics.collect() }));
+        let (left_out, old_histories) = (&listing.left_out, &listing.old_histories);
+        let topics = topics.collect();
+        println!(
+            "{}",
+            json(&Listed { cluster_id, encrypted, points, gaps, topics, left_out, old_histories })
+        );
         return Ok(ExitCode::SUCCESS);
     }
     println!("backup of cluster {}{}", plain(cluster_id), if encrypted { ", encrypted" } else { "" });
@@ -175,7 +212,9 @@ async fn list(backup: &Backup, form: OutputFormat) -> Outcome {
     for (name, partitions) in &listing.topics {
         println!("topic {}: {partitions} partition(s)", plain(name));
     }
-    print_gaps(&listing.gaps);
+    print_lines("left out", &listing.left_out);
+    print_lines("old history", describe_histories(&listing.old_histories));
+    print_lines("gap", &listing.gaps);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -186,7 +225,7 @@ async fn verify(backup: &Backup, form: OutputFormat) -> Outcome {
         println!("{}", json(&verified));
         return Ok(code);
     }
-    print_gaps(&verified.gaps);
+    print_lines("gap", &verified.gaps);
     for (count, what) in [
         (verified.gap_count - verified.gaps.len() as u64, "more gap(s); ottla backup list shows them"),
         (
@@ -211,15 +250,15 @@ async fn verify(backup: &Backup, form: OutputFormat) -> Outcome {
     Ok(code)
 }
 
-async fn prune(backup: &Backup, keep_ms: i64, is_dry_run: bool, form: OutputFormat) -> Outcome {
+async fn prune(backup: &Backup, keep_ms: i64, options: PruneOptions, form: OutputFormat) -> Outcome {
     let before_ms = backup.period_start(keep_ms, now_ms()).await.map_err(|error| error.to_string())?;
-    let pruned = backup.prune(before_ms, is_dry_run).await.map_err(|error| error.to_string())?;
+    let pruned = backup.prune_with(before_ms, options).await.map_err(|error| error.to_string())?;
     if form == OutputFormat::Json {
         println!("{}", json(&pruned));
         return Ok(ExitCode::SUCCESS);
     }
     let (deleted, repacked) =
-        if is_dry_run { ("would delete", "would repack") } else { ("deleted", "repacked") };
+        if options.is_dry_run { ("would delete", "would repack") } else { ("deleted", "repacked") };
     let (points, objects) = (pruned.points, pruned.objects);
     println!("{deleted} {points} restore point(s) and {objects} object(s), {}", bytes(pruned.bytes));
     if pruned.repacked_bytes > 0 {
@@ -227,6 +266,12 @@ async fn prune(backup: &Backup, keep_ms: i64, is_dry_run: bool, form: OutputForm
     }
     if let Some(time_ms) = pruned.first_point_ms {
         println!("the oldest restore point that stays is {}", format_time(time_ms));
+    }
+    if !pruned.old_histories.is_empty() {
+        print_lines("kept beyond --keep", describe_histories(&pruned.old_histories));
+        println!(
+            "    next: once those records are restored or no longer needed, prune with --delete-old-histories"
+        );
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -53,6 +53,12 @@ enum Command {
         /// Show what would be deleted, and change nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Also delete the last points from before the source lost its topics, or before a topic was created again.
+        #[arg(long)]
+        delete_old_histories: bool,
+        /// Delete before anything is written, as a prune does by itself on a full store. Continues such a prune that was interrupted.
+        #[arg(long)]
+        delete_first: bool,
         /// Use a store without conditional writes. Two prunes at the same time can then destroy the backup.
         #[arg(long)]
         allow_unconditional_writes: bool,
@@ -121,7 +127,7 @@ struct RunOptions {
     /// Serve /metrics and /livez at this address.
     #[arg(long, value_name = "HOST:PORT")]
     metrics_address: Option<String>,
-    /// The schema registry's topic, which is always copied.
+    /// The schema registry's topic, which is always copied. With the default, the cluster's own is found.
     #[arg(long, value_name = "NAME", default_value = "_schemas")]
     schemas_topic: String,
     /// Use a store without conditional writes. Two runs at the same time can then destroy the backup.
@@ -144,18 +150,30 @@ pub(super) struct RestoreArguments {
     /// Restore the topics that match one of these comma-separated regular expressions, and the schemas if the cluster has none.
     #[arg(long, value_name = "PATTERN")]
     topics: Option<String>,
+    /// Leave out the topics that match one of these comma-separated regular expressions.
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Option<String>,
     /// Restore a topic, and the groups' offsets in it, under another name. Can be repeated.
     #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
     rename: Vec<(String, String)>,
-    /// Also create the ACLs of that time, which may include revoked ones.
+    /// Also create the ACLs of that time, which may include revoked ones. With --topics or --exclude, only the restored topics get ACLs.
     #[arg(long)]
     acls: bool,
+    /// Set all quotas of that time. By default, only a restore of all topics sets quotas, and only for entities that have none.
+    #[arg(long, conflicts_with = "no_quotas")]
+    quotas: bool,
     /// Leave out the quotas.
     #[arg(long)]
     no_quotas: bool,
     /// Leave out the groups' offsets.
     #[arg(long)]
     no_offsets: bool,
+    /// Restore no records, and only set the groups' offsets in topics that the cluster has.
+    #[arg(long, conflicts_with_all = ["no_offsets", "replication_factor"])]
+    offsets_only: bool,
+    /// Set only the offsets of the groups that match one of these comma-separated regular expressions.
+    #[arg(long, value_name = "PATTERN", conflicts_with = "no_offsets")]
+    groups: Option<String>,
     /// Leave out the offsets of groups that have members, instead of failing.
     #[arg(long)]
     skip_active_groups: bool,
@@ -175,7 +193,8 @@ const RESTORE_EXAMPLES: &str = "\
 Examples:
   ottla restore --from s3://backups/prod -b new1:9092
   ottla restore --from s3://backups/prod -b new1:9092 --yes
-  ottla restore --from s3://backups/prod --at 2026-03-01T09:30:00Z --topics orders --rename orders=orders-before --yes";
+  ottla restore --from s3://backups/prod --at 2026-03-01T09:30:00Z --topics orders --rename orders=orders-before --yes
+  ottla restore --from s3://backups/prod --at 2026-03-01T09:30:00Z --offsets-only --groups billing --yes";
 
 /// Parses a number with a unit. A bare number is rejected, because a wrong guess at its unit would delete data.
 fn duration_ms(text: &str) -> Result<i64, String> {

@@ -4,17 +4,17 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use ottla_admin::moves::bytes;
+use ottla_admin::progress::Countdown;
 use ottla_backup::{Plan, Progress, Restore, RestoreOptions, Restored};
 use serde::Serialize;
 
 use super::RestoreArguments;
-use super::commands::Outcome;
+use super::commands::{Outcome, print_lines};
 use crate::json_output::json;
 use crate::native::status::{plain, table};
 use crate::native::{COMMAND_CONFIG_FILE, OutputFormat, join};
 
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(1_900);
-const SHOWN_GROUPS: usize = 20;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(1_950);
 
 #[derive(Serialize)]
 struct Report<'a> {
@@ -27,9 +27,15 @@ struct Report<'a> {
 
 fn options(arguments: &RestoreArguments) -> Result<RestoreOptions, String> {
     let mut options = RestoreOptions::default();
-    (options.at_ms, options.topics) = (arguments.at, arguments.topics.clone());
-    (options.acls, options.quotas, options.offsets) =
-        (arguments.acls, !arguments.no_quotas, !arguments.no_offsets);
+    options.at_ms = arguments.at;
+    options.topics.clone_from(&arguments.topics);
+    options.exclude.clone_from(&arguments.exclude);
+    options.acls = arguments.acls;
+    options.quotas = !arguments.no_quotas;
+    options.overwrites_quotas = arguments.quotas;
+    options.offsets = !arguments.no_offsets;
+    options.offsets_only = arguments.offsets_only;
+    options.groups.clone_from(&arguments.groups);
     options.skip_active_groups = arguments.skip_active_groups;
     options.replication_factor = arguments.replication_factor;
     for (old, new) in &arguments.rename {
@@ -42,7 +48,7 @@ fn options(arguments: &RestoreArguments) -> Result<RestoreOptions, String> {
 
 pub(super) async fn run(arguments: &RestoreArguments) -> Outcome {
     let (options, bootstrap) = (options(arguments)?, &arguments.cluster.bootstrap);
-    let backup = arguments.store.open(&arguments.from).await?;
+    let backup = arguments.store.open(&arguments.from, "planning").await?;
     let cluster = join(bootstrap).await?;
     let restore = Restore::prepare(&backup, &cluster, &options).await.map_err(|error| error.to_string())?;
     let (plan, is_text) = (restore.plan().clone(), arguments.output.form() == OutputFormat::Text);
@@ -53,11 +59,16 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Outcome {
     if arguments.yes {
         let total = plan.topics.iter().map(|topic| topic.offsets).fold(0, i64::saturating_add);
         let mut shown: Option<(Instant, bool)> = None;
+        let mut countdown = Countdown::default();
         let mut observe = |progress: &Progress| {
             if shown.is_none_or(|(at, was)| at.elapsed() >= PROGRESS_INTERVAL || was != progress.is_releasing)
             {
                 shown = Some((Instant::now(), progress.is_releasing));
-                eprintln!("{}", progress_line(progress, total));
+                let left = total.saturating_sub(progress.offsets).unsigned_abs();
+                // An interrupted restore reports its first positions as a jump.
+                let step = if progress.bytes == 0 { "starting" } else { "copying" };
+                let time_left = countdown.observe(step, left, Instant::now()).unwrap_or_default();
+                eprintln!("{}", progress_line(progress, total, &time_left));
             }
         };
         restored = restore.execute(&mut observe).await.map_err(|error| error.to_string())?;
@@ -74,6 +85,8 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Outcome {
         println!("\nno topic was changed: they were restored to {} earlier", plan.time);
     } else if !arguments.yes {
         println!("\nnothing was changed\n    next: the same command with --yes");
+    } else if arguments.offsets_only {
+        println!("\nset the offsets of {} group(s) to those of {}", plan.groups.len(), plan.time);
     } else {
         println!("\nrestored {} topic(s) to {}; they are writable", plan.topics.len(), plan.time);
         if !retention_commands.is_empty() {
@@ -84,11 +97,11 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-fn progress_line(progress: &Progress, total: i64) -> String {
+fn progress_line(progress: &Progress, total: i64, time_left: &str) -> String {
     let percent = if total > 0 { (100.0 * progress.offsets as f64 / total as f64).floor() } else { 100.0 };
     let step = match progress.is_releasing {
         true => "completing transactions, setting offsets and releasing the topics".to_owned(),
-        false => format!("copying: {percent}% of {total} offsets, {} sent", bytes(progress.bytes)),
+        false => format!("copying: {percent}% of {total} offsets, {} sent{time_left}", bytes(progress.bytes)),
     };
     plain(&progress.obstacle.as_ref().map_or(step.clone(), |why| format!("{step}; retrying: {why}")))
 }
@@ -111,16 +124,14 @@ fn print_plan(plan: &Plan) {
     }
     plan.restored_already.iter().for_each(|name| println!("{}: restored already", plain(name)));
     if !plan.groups.is_empty() {
-        let (count, more) = (plan.groups.len(), if plan.groups.len() > SHOWN_GROUPS { ", ..." } else { "" });
-        println!(
-            "offsets of {count} group(s): {}{more}",
-            plain(&plan.groups[..count.min(SHOWN_GROUPS)].join(", "))
-        );
+        println!("offsets of {} group(s): {}", plan.groups.len(), plain(&plan.groups.join(", ")));
     }
     for (count, what) in [(plan.acls, "ACLs"), (plan.quotas, "entities with quotas")] {
         if count > 0 {
             println!("{what}: {count}");
         }
     }
-    plan.left_out.iter().for_each(|what| println!("left out: {}", plain(what)));
+    plan.changes.iter().for_each(|change| println!("  {}", plain(change)));
+    print_lines("left out", &plan.left_out);
+    print_lines("warning", &plan.warnings);
 }

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use ottla_admin::Admin;
-use ottla_admin::mirrors::NewMirror;
+use ottla_admin::capture::TopicFilter;
+use ottla_admin::mirrors::{NewMirror, ReleaseOptions, Selection};
+use ottla_client::Cluster;
 use serde::Serialize;
 use serde_json::json;
 
@@ -46,6 +48,7 @@ Examples:
   ottla mirror status dr -b standby:9092
   ottla mirror failover dr -b standby:9092 --yes     the source is lost
   ottla mirror promote dr -b standby:9092 --yes      a planned switch
+  ottla mirror promote dr -b standby:9092 --topics 'billing-.*' --yes     the same for one application
   ottla mirror failback dr -b primary:9092 --source standby:9092 --save-tail ./tail --yes";
 
 #[derive(Debug, Subcommand)]
@@ -68,6 +71,17 @@ enum Command {
         /// Read at most this many bytes per second, as in 50M.
         #[arg(long, value_name = "BYTES", value_parser = throttle)]
         throttle: Option<u64>,
+    },
+    /// Change the topics that a mirror copies. The copies of topics that it no longer selects are kept.
+    Update {
+        /// The mirror's name.
+        name: String,
+        /// Comma-separated regular expressions of all topics to copy. '' selects all that do not begin with __.
+        #[arg(long, value_name = "PATTERN", required_unless_present = "exclude")]
+        topics: Option<String>,
+        /// Comma-separated regular expressions of all topics to leave out. '' leaves out none.
+        #[arg(long, value_name = "PATTERN")]
+        exclude: Option<String>,
     },
     /// List the mirrors.
     List,
@@ -106,13 +120,15 @@ enum Command {
     Failover {
         #[command(flatten)]
         switch: Switch,
+        #[command(flatten)]
+        some: SomeTopics,
         /// Leave the offsets of groups that have members at the destination as they are.
         #[arg(long)]
         skip_active_groups: bool,
         /// Keep everything that was copied, also after the last point. Transactions may then be partial.
         #[arg(long)]
         latest: bool,
-        /// Also fail over if the mirror stopped following a topic before the point, or a failback has not copied one again yet.
+        /// Also fail over if the points have gone on without a topic, or a failback has not copied one again yet.
         /// Transactions may then be partial.
         #[arg(long)]
         allow_outdated_topics: bool,
@@ -121,6 +137,8 @@ enum Command {
     Promote {
         #[command(flatten)]
         switch: Switch,
+        #[command(flatten)]
+        some: SomeTopics,
         /// Bootstrap servers of the source. Defaults to the mirror's.
         #[arg(long, value_name = "HOST:PORT")]
         source: Option<String>,
@@ -134,6 +152,8 @@ enum Command {
     Unfence {
         /// The mirror's name.
         name: String,
+        #[command(flatten)]
+        some: SomeTopics,
         /// Bootstrap servers of the source. Defaults to the mirror's.
         #[arg(long, value_name = "HOST:PORT")]
         source: Option<String>,
@@ -166,6 +186,22 @@ struct SourceConfig {
     /// Client properties file for the source, if it requires TLS or SASL authentication.
     #[arg(long, value_name = "FILE")]
     source_config: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct SomeTopics {
+    /// Only the topics that match one of these comma-separated regular expressions. The mirror goes on with the others.
+    #[arg(long, value_name = "PATTERN")]
+    topics: Option<String>,
+    /// Not the topics that match one of these comma-separated regular expressions. The mirror goes on with them.
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Option<String>,
+}
+
+impl SomeTopics {
+    fn selection(self) -> Selection {
+        Selection::new(self.topics, self.exclude)
+    }
 }
 
 #[derive(Debug, Args)]
@@ -205,6 +241,35 @@ impl Context {
         }
     }
 
+    /// Replaces the patterns that are given. An empty one is removed.
+    async fn update(
+        &self,
+        name: &str,
+        topics: Option<String>,
+        exclude: Option<String>,
+    ) -> Result<(), String> {
+        let mut selection = self.admin.mirror_selection(name).await?;
+        for (pattern, new) in [(&mut selection.topics, topics), (&mut selection.exclude, exclude)] {
+            *pattern = new.or(pattern.take()).filter(|text| !text.trim().is_empty());
+        }
+        let dropped = self.admin.set_mirror_selection(name, &selection).await?;
+        let Selection { topics, exclude, .. } = &selection;
+        let mut text = format!("the mirror {name} now copies {}", topics.as_deref().unwrap_or("all topics"));
+        text.extend(exclude.iter().map(|exclude| format!(", except {exclude}")));
+        if !dropped.is_empty() {
+            text += &format!(
+                "\nthese copies are no longer followed, and stay read-only until you delete them or fail them over: {}",
+                show::names(&dropped)
+            );
+        }
+        text += &format!("\n    next: ottla mirror status {name} -b {}", self.bootstrap);
+        self.print(
+            &json!({ "mirror": name, "topics": topics, "exclude": exclude, "no_longer_followed": dropped }),
+            &text,
+        );
+        Ok(())
+    }
+
     /// Prints text that JSON output leaves out.
     fn say(&self, text: &str) {
         if !self.is_json {
@@ -228,22 +293,35 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
             let mut mirror = NewMirror::default();
             (mirror.source, mirror.properties) = (source, config.for_brokers()?);
             (mirror.topics, mirror.exclude, mirror.throttle) = (topics, exclude, throttle);
-            mirror.source_cluster_id = source::probe(&mirror).await?;
+            let source = source::probe(&mirror).await?;
+            mirror.source_cluster_id = source.as_ref().map(Cluster::cluster_id);
+            let mut warnings = Vec::new();
+            if let Some(source) = &source {
+                let filter = TopicFilter::new(mirror.topics.as_deref(), mirror.exclude.as_deref())?;
+                warnings = cx.admin.review_mirror(source, &filter).await;
+            }
             let continued = cx.admin.create_mirror(&name, &mirror).await?;
             let mut text = format!("created the mirror {name} of {}\n", mirror.source);
             if !continued.is_empty() {
                 text += &format!("it continues the read-only topics {}\n", show::names(&continued));
             }
+            text += &show::warnings(&warnings);
             text += &format!("    next: ottla mirror status {name} -b {}", cx.bootstrap);
-            cx.print(&json!({ "mirror": name, "done": "created", "continued": continued }), &text);
+            cx.print(
+                &json!({ "mirror": name, "done": "created", "continued": continued, "warnings": warnings }),
+                &text,
+            );
         }
+        Command::Update { name, topics, exclude } => cx.update(&name, topics, exclude).await?,
         Command::List => {
             let mirrors = cx.admin.describe_mirrors().await?;
             cx.print(&mirrors, &show::list(&mirrors));
         }
         Command::Status { name, wait } => {
             let status = match wait {
-                Some(wait) => cx.admin.wait_for_mirror_point(&name, seconds(wait)).await?,
+                Some(wait) => {
+                    cx.admin.wait_for_mirror_point_with(&name, seconds(wait), &mut switch::progress).await?
+                }
                 None => cx.admin.describe_mirror(&name).await?,
             };
             cx.print(&status, &show::status(&status));
@@ -279,15 +357,18 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
             text += if yes { "" } else { switch::ADD_YES };
             cx.print(&json!({ "mirror": name, "deleted": yes, "read_only": left }), &text);
         }
-        Command::Failover { switch, skip_active_groups, latest, allow_outdated_topics } => {
-            cx.failover(&switch, skip_active_groups, latest, allow_outdated_topics).await?
+        Command::Failover { switch, some, skip_active_groups, latest, allow_outdated_topics } => {
+            let mut options = ReleaseOptions::default();
+            options.skip_active_groups = skip_active_groups;
+            options.latest = latest;
+            cx.failover(&switch, &some.selection(), options, allow_outdated_topics).await?
         }
-        Command::Promote { switch, source, config, skip_active_groups } => {
+        Command::Promote { switch, some, source, config, skip_active_groups } => {
             let source = cx.source(&switch.name, source, &config).await?;
-            cx.promote(&switch, &source, skip_active_groups).await?;
+            cx.promote(&switch, &some.selection(), &source, skip_active_groups).await?;
         }
-        Command::Unfence { name, source, config, yes } => {
-            cx.unfence(&name, &cx.source(&name, source, &config).await?.1, yes).await?
+        Command::Unfence { name, some, source, config, yes } => {
+            cx.unfence(&name, &some.selection(), &cx.source(&name, source, &config).await?.1, yes).await?
         }
         Command::Failback { switch, source, config, save_tail, throttle } => {
             let mut reverse = NewMirror::default();

@@ -33,13 +33,23 @@ fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }
 
+pub(super) fn warnings(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| format!("warning: {warning}\n")).collect()
+}
+
+/// Returns a line that lists the names, if there are any.
+fn line(what: &str, list: &[String]) -> String {
+    if list.is_empty() { String::new() } else { format!("{what}: {}\n", names(list)) }
+}
+
 pub(super) fn list(mirrors: &[MirrorStatus]) -> String {
     if mirrors.is_empty() {
         return "no mirrors\n    next: ottla mirror create NAME --source HOST:PORT".to_owned();
     }
     let row = |it: &MirrorStatus| {
         let problems = it.topics.iter().filter(|topic| topic.problem.is_some() || topic.gaps > 0).count()
-            + usize::from(it.problem.is_some());
+            + usize::from(it.problem.is_some())
+            + it.warnings.len();
         let (name, source, state) = (it.name.clone(), it.source.clone(), it.state.clone());
         vec![
             name,
@@ -70,6 +80,8 @@ pub(super) fn status(status: &MirrorStatus) -> String {
         age(status.point_ms)
     );
     out.extend(status.problem.iter().map(|why| format!("problem: {why}\n")));
+    out += &warnings(&status.warnings);
+    out += &line("released already", &status.released);
     if !status.topics.is_empty() {
         let rows = status
             .topics
@@ -138,7 +150,21 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
         let effect = if options.skip_active_groups { "keep their offsets" } else { "prevent the failover" };
         let _ = writeln!(out, "these groups have members here, and {effect}: {}", names(&plan.active_groups));
     }
-    out
+    out + &side_effects(plan)
+}
+
+/// Returns what a failover and a promotion have in common: the topics that stay, and the groups that go back.
+pub(super) fn side_effects(plan: &FailoverPlan) -> String {
+    let mut out = line(
+        "these groups are further here than at the source, and are moved backwards",
+        &plan.rewound_groups,
+    );
+    for (name, why) in &plan.offline {
+        let _ = writeln!(out, "{name} stays read-only, because {why}");
+    }
+    out += &line("these topics stay read-only, and the mirror goes on with them", &plan.remaining);
+    out += &line("these groups also have offsets in topics that stay read-only", &plan.split_groups);
+    out + &warnings(&plan.warnings)
 }
 
 pub(super) fn incomplete(topics: &[String]) -> String {

@@ -43,11 +43,11 @@ impl SourceConfig {
     }
 }
 
-/// Returns the source's cluster ID. The brokers may reach a source that this machine cannot, so a failure is only a warning.
-pub(super) async fn probe(mirror: &NewMirror) -> Result<Option<String>, String> {
+/// Connects to the source. The brokers may reach a source that this machine cannot, so a failure is only a warning.
+pub(super) async fn probe(mirror: &NewMirror) -> Result<Option<Cluster>, String> {
     let why = match timeout(PROBE_TIMEOUT, Cluster::connect(&mirror.source, &mirror.properties)).await {
         Ok(Ok(cluster)) => {
-            return check_patterns(mirror, &cluster).await.map(|()| Some(cluster.cluster_id()));
+            return check_patterns(mirror, &cluster).await.map(|()| Some(cluster));
         }
         Ok(Err(error @ ClusterError::BadBootstrap(_))) => {
             return Err(format!("{error}\n    next: --source takes HOST:PORT"));

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ottla_admin::mirrors::{NewMirror, ReleaseOptions};
+use ottla_admin::mirrors::{NewMirror, ReleaseOptions, Selection};
 use ottla_cli::stdio::without_controls;
 use ottla_client::Cluster;
 use serde_json::json;
@@ -12,7 +12,7 @@ use super::{Context, Switch, seconds, show, source};
 pub(super) const ADD_YES: &str = "nothing was changed\n    next: add --yes";
 const HAS_BEGUN: &str = "the release has begun already, at the point that was recorded then";
 
-fn progress(step: &str) {
+pub(super) fn progress(step: &str) {
     eprintln!("{}", without_controls(step));
 }
 
@@ -20,13 +20,12 @@ impl Context {
     pub(super) async fn failover(
         &self,
         switch: &Switch,
-        skip_active_groups: bool,
-        latest: bool,
+        selection: &Selection,
+        options: ReleaseOptions,
         allow_outdated: bool,
     ) -> Result<(), String> {
-        let (name, mut options) = (&switch.name, ReleaseOptions::default());
-        (options.skip_active_groups, options.latest) = (skip_active_groups, latest);
-        let plan = self.admin.plan_failover(name, options).await?;
+        let (name, latest) = (&switch.name, options.latest);
+        let plan = self.admin.plan_failover_of(name, selection, options).await?;
         self.say(&plan.as_ref().map_or(HAS_BEGUN.to_owned(), |plan| show::failover(plan, options)));
         if !switch.yes {
             self.print(&json!({ "mirror": name, "plan": plan }), ADD_YES);
@@ -38,7 +37,8 @@ impl Context {
         {
             return Err(format!(
                 "nothing was released, because these topics are older than the point: {}\n    next: if no transaction or pipeline \
-                 spans them and other topics, or if you accept partial ones, add --allow-outdated-topics",
+                 spans them and other topics, or if you accept partial ones, add --allow-outdated-topics. To leave them \
+                 read-only, name them with --exclude",
                 show::names(plan.outdated.keys())
             ));
         }
@@ -49,30 +49,48 @@ impl Context {
                 show::incomplete(&plan.incomplete)
             ));
         }
-        let topics = self.admin.failover(name, options, seconds(switch.timeout), &mut progress).await?;
+        let topics =
+            self.admin.failover_of(name, selection, options, seconds(switch.timeout), &mut progress).await?;
         let text = format!(
-            "{} topics are writable, and the mirror {name} has stopped. Nothing stops the old source's producers\n    next: move \
-             the clients to {}; once the old source is back, ottla mirror failback makes it follow this cluster",
-            topics.len(),
+            "{}. Nothing stops the old source's producers\n    next: move the clients to {}; once the old source is back and all \
+             topics are released, ottla mirror failback makes it follow this cluster",
+            self.outcome(name, topics.len()).await,
             self.bootstrap
         );
         self.print(&json!({ "mirror": name, "plan": plan, "released": topics }), &text);
         Ok(())
     }
 
+    /// Says how many topics a release has made writable, and which ones the mirror still has.
+    async fn outcome(&self, name: &str, count: usize) -> String {
+        let status = self.admin.describe_mirror(name).await.ok().filter(|status| status.state != "stopped");
+        let Some(status) = status else {
+            return format!("{count} topics are writable, and the mirror {name} has stopped");
+        };
+        let rest: Vec<String> = status.topics.into_iter().map(|topic| topic.name).collect();
+        format!(
+            "{count} topics are writable. These are not, until a later failover or promotion of the mirror {name}: {}",
+            show::names(&rest)
+        )
+    }
+
     pub(super) async fn promote(
         &self,
         switch: &Switch,
+        selection: &Selection,
         (address, source): &(String, Cluster),
         skip_active_groups: bool,
     ) -> Result<(), String> {
         let name = &switch.name;
-        let fence = self.admin.describe_fence(name, source).await?;
-        self.say(&show::fence_plan(&fence));
+        let fence = self.admin.describe_fence_of(name, selection, source).await?;
+        // A mirror without a point has no such plan yet. The promotion itself checks everything.
+        let plan =
+            self.admin.plan_failover_of(name, selection, ReleaseOptions::default()).await.ok().flatten();
+        self.say(&(show::fence_plan(&fence) + &plan.as_ref().map(show::side_effects).unwrap_or_default()));
         if !switch.yes {
             let status = self.admin.describe_mirror(name).await?;
             self.print(
-                &json!({ "mirror": name, "fence": fence, "status": status }),
+                &json!({ "mirror": name, "fence": fence, "status": status, "plan": plan }),
                 &format!("\n{}{ADD_YES}", show::status(&status)),
             );
             return Ok(());
@@ -80,12 +98,12 @@ impl Context {
         let undo = format!("ottla mirror unfence {name} -b {} --source {address} --yes", self.bootstrap);
         let done = match self
             .admin
-            .promote(name, source, skip_active_groups, seconds(switch.timeout), &mut progress)
+            .promote_of(name, selection, source, skip_active_groups, seconds(switch.timeout), &mut progress)
             .await
         {
             Ok(done) => done,
             Err(error) => {
-                return Err(match self.admin.describe_fence(name, source).await {
+                return Err(match self.admin.describe_fence_of(name, selection, source).await {
                     Ok(fence) if fence.fenced.is_empty() => {
                         format!("{error}\nnothing is fenced at the source")
                     }
@@ -99,8 +117,7 @@ impl Context {
                 });
             }
         };
-        let mut text =
-            format!("{} topics are writable, and the mirror {name} has stopped\n", done.topics.len());
+        let mut text = self.outcome(name, done.topics.len()).await + "\n";
         if !done.fence.fenced.is_empty() {
             text +=
                 &format!("these topics remain fenced at the source: {}\n", show::names(&done.fence.fenced));
@@ -116,13 +133,19 @@ impl Context {
         ))
     }
 
-    pub(super) async fn unfence(&self, name: &str, source: &Cluster, yes: bool) -> Result<(), String> {
+    pub(super) async fn unfence(
+        &self,
+        name: &str,
+        selection: &Selection,
+        source: &Cluster,
+        yes: bool,
+    ) -> Result<(), String> {
         if self.admin.describe_mirror(name).await.is_ok_and(|status| status.state == "stopped") {
             eprintln!(
                 "warning: the mirror {name} has stopped, so both clusters will accept records for the same topics"
             );
         }
-        let topics = self.admin.unfence(name, source, !yes).await?;
+        let topics = self.admin.unfence_of(name, selection, source, !yes).await?;
         let text = match (topics.is_empty(), yes) {
             (true, _) => "nothing is fenced at the source".to_owned(),
             (false, true) => {
@@ -153,7 +176,7 @@ impl Context {
         })?;
         let failback = self.admin.failback(name, &primary, reverse).await?;
         let Some(dir) = dir.filter(|_| switch.yes) else {
-            let plan = failback.plan().await?;
+            let plan = failback.plan_with(&mut progress).await?;
             self.print(&plan, &format!("{}{ADD_YES} and --save-tail DIR", show::failback(&plan)));
             return Ok(());
         };

@@ -35,6 +35,7 @@ struct Mirror<'a> {
     failed_topics: usize,
     gaps: u64,
     problem: Option<&'a str>,
+    warnings: &'a [String],
 }
 
 impl<'a> Copies<'a> {
@@ -59,6 +60,7 @@ impl<'a> Copies<'a> {
             failed_topics: status.failed_topics(),
             gaps: status.topics.iter().map(|topic| topic.gaps).fold(0, u64::saturating_add),
             problem: status.problem.as_deref(),
+            warnings: &status.warnings,
         };
         Copies {
             backups: backups.map(|all| all.iter().map(backup).collect()),
@@ -77,6 +79,7 @@ impl<'a> Copies<'a> {
             table(&mut out, &["name", "restore point", "gaps"], rows.collect());
             for Backup { status, .. } in backups {
                 note(&mut out, &status.name, status.problem.as_deref());
+                status.warnings.iter().for_each(|warning| note(&mut out, &status.name, Some(warning)));
             }
         }
         if let Some(mirrors @ [_, ..]) = self.mirrors.as_deref() {
@@ -92,8 +95,9 @@ impl<'a> Copies<'a> {
                 ]
             });
             table(&mut out, &["name", "source", "state", "lag", "point"], rows.collect());
-            for Mirror { name, problem, failed_topics, gaps, .. } in mirrors {
+            for Mirror { name, problem, failed_topics, gaps, warnings, .. } in mirrors {
                 note(&mut out, name, *problem);
+                warnings.iter().for_each(|warning| note(&mut out, name, Some(warning)));
                 let failed = format!("{failed_topics} of its topics failed; see ottla mirror status {name}");
                 note(&mut out, name, (*failed_topics > 0).then_some(&failed));
                 let missed = format!(

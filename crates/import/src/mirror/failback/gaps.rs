@@ -6,17 +6,15 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use ottla_import::PartitionId;
-use ottla_import::command::{Command, Report, Request, gapless_end};
+use uuid::Uuid;
 
-use super::logs::{self, Log, Preferred};
-use crate::error::only;
-use crate::import::Destination;
-use crate::{Error, Result};
+use super::{Clusters, OffsetQuery, Side};
+use crate::PartitionId;
+use crate::command::{Command, Report, Request, gapless_end};
+use crate::mirror::Refusal;
 
 /// The partitions that are scanned at once. A broker must read a part of each within one request's timeout.
 const PARTITIONS_PER_REQUEST: usize = 8;
-const FETCH_BYTES: i32 = 8 << 20;
 
 /// The progress in one partition.
 struct Scan {
@@ -49,34 +47,36 @@ impl Scan {
     }
 }
 
-/// Returns a partition that has a gap in its range, on any replica or in tiered storage. It reads all of those records.
-pub(super) async fn find(
-    cluster: &Destination,
-    ranges: &[(Log, Range<i64>)],
+/// Returns a partition of the old source that has a gap in its range, on any replica or in tiered storage. It reads all of those
+/// records.
+pub(super) async fn find<C: Clusters>(
+    clusters: &mut C,
+    topic_id: Uuid,
+    ranges: Vec<(PartitionId, Range<i64>)>,
     is_tiered: bool,
-) -> Result<Option<PartitionId>> {
-    let id = |log: &Log| PartitionId::new(log.at.topic.clone(), log.at.partition);
+) -> Result<Option<PartitionId>, C::Error> {
     let mut queue = VecDeque::new();
-    for (log, range) in ranges.iter().filter(|(_, range)| !range.is_empty()) {
-        queue.push_back((log, range.start, Scan { rest: range.clone(), remote_end: range.start, is_tiered }));
+    for (id, range) in ranges.into_iter().filter(|(_, range)| !range.is_empty()) {
+        queue.push_back((id, range.start, Scan { remote_end: range.start, rest: range, is_tiered }));
     }
-    while !queue.is_empty() {
+    while let Some((first, ..)) = queue.front() {
+        let left = queue.iter().map(|(.., scan)| scan.rest.end - scan.rest.start).sum();
+        clusters.report_rest(&format!("reading {} to compare it", first.topic), left);
         let scans: Vec<_> = queue.drain(..queue.len().min(PARTITIONS_PER_REQUEST)).collect();
         let mut requests = Vec::new();
-        for (log, _, scan) in &scans {
-            requests.push((id(log), Request::new(log.topic_id, "", Command::Scan { from: scan.rest.start })));
+        for (id, _, scan) in &scans {
+            requests.push((id.clone(), Request::new(topic_id, "", Command::Scan { from: scan.rest.start })));
         }
-        let reports = cluster.ask_replicas(requests).await?;
-        for (log, start, mut scan) in scans {
-            let Some(replicas) = reports.get(&id(log)).filter(|it| !it.is_empty()) else {
-                return Err(Error::failed(format!("{} has not reported its log", log.at)));
-            };
+        let reports = clusters.ask_replicas(requests).await?;
+        for (id, start, mut scan) in scans {
+            let replicas =
+                reports.get(&id).filter(|it| !it.is_empty()).ok_or_else(|| Refusal::unreported(&id))?;
             if !scan.advance(replicas) {
-                return Ok(Some(id(log)));
+                return Ok(Some(id));
             } else if !scan.rest.is_empty() {
-                queue.push_back((log, start, scan));
-            } else if has_remote_gap(log, start..scan.remote_end).await? {
-                return Ok(Some(id(log)));
+                queue.push_back((id, start, scan));
+            } else if has_remote_gap(clusters, &id, topic_id, start..scan.remote_end).await? {
+                return Ok(Some(id));
             }
         }
     }
@@ -84,14 +84,20 @@ pub(super) async fn find(
 }
 
 /// Fetches the range from the leader. A log may have been compacted before tiered storage was enabled for it.
-async fn has_remote_gap(log: &Log, range: Range<i64>) -> Result<bool> {
+async fn has_remote_gap<C: Clusters>(
+    clusters: &mut C,
+    id: &PartitionId,
+    topic_id: Uuid,
+    range: Range<i64>,
+) -> Result<bool, C::Error> {
     if range.is_empty() {
         return Ok(false);
     }
-    let log_start: i64 = only(logs::starts(&log.cluster, [log.at.clone()]).await?.into_values().collect())?;
-    let mut offset = range.start.max(log_start);
+    let starts = clusters.list_offsets(Side::Old, vec![(id.clone(), OffsetQuery::Start)]).await?;
+    let mut offset = range.start.max(*starts.get(id).ok_or_else(|| Refusal::unreported(id))?);
     while offset < range.end {
-        let (batches, end) = log.fetch_from(Preferred::Uploaded, offset, FETCH_BYTES).await?;
+        clusters.report_rest(&format!("reading {id} from tiered storage to compare it"), range.end - offset);
+        let (batches, end) = clusters.fetch_uploaded(id, topic_id, offset).await?;
         if gapless_end(&batches, offset) < end.min(range.end) {
             return Ok(true);
         }

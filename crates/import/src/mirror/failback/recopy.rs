@@ -3,15 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use ottla_base::clock::now_ms;
-use ottla_client::{Cluster, TopicPartition};
-use ottla_import::PartitionId;
-use ottla_import::command::{Command, Report, Request};
+use ottla_base::mutant;
 
-use super::logs;
-use super::plan::Topics;
-use crate::import::Destination;
-use crate::{Admin, Error, Offsets, Result};
+use super::{Clusters, OffsetQuery, Side};
+use crate::PartitionId;
+use crate::command::{Command, Report, Request};
+use crate::mirror::{Offsets, Refusal, Topics};
 
 const POLICY: &str = "cleanup.policy";
 const RETENTION: &str = "retention.ms";
@@ -21,7 +18,7 @@ type Ranges = BTreeMap<PartitionId, Range<i64>>;
 
 /// How a cluster removes the records of a topic, with its defaults applied.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Cleanup {
+pub struct Cleanup {
     pub(super) is_compacted: bool,
     /// `None` if records do not expire.
     retention_ms: Option<i64>,
@@ -29,29 +26,13 @@ pub(super) struct Cleanup {
 }
 
 impl Cleanup {
-    /// Reads the settings of every one of the topics, or fails.
-    pub(super) async fn of(cluster: &Cluster, names: Vec<String>) -> Result<BTreeMap<String, Cleanup>> {
-        let (admin, keys) = (Admin::new(cluster), [POLICY, RETENTION, DELETE_RETENTION]);
-        let mut described: BTreeMap<_, _> =
-            admin.describe_topic_configs(names.clone(), Some(&keys)).await?.into_iter().collect();
-        let mut found = BTreeMap::new();
-        for name in names {
-            let entries = described.remove(&name).transpose()?.unwrap_or_default();
-            let get = |key: &str| entries.iter().find(|it| it.name == key)?.value.as_deref();
-            let cleanup = Cleanup::parse(&get).ok_or_else(|| {
-                Error::failed(format!(
-                    "the cluster {} has not reported {} of {name}\n    next: check them with kafka-configs --describe --all",
-                    cluster.cluster_id(),
-                    keys.join(", ")
-                ))
-            })?;
-            found.insert(name, cleanup);
-        }
-        Ok(found)
-    }
+    /// The settings that [`Cleanup::parse`] needs.
+    pub const KEYS: [&str; 3] = [POLICY, RETENTION, DELETE_RETENTION];
 
-    fn parse<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Option<Cleanup> {
-        let (policy, number) = (get(POLICY)?, |key| get(key)?.trim().parse::<i64>().ok());
+    /// Reads a topic's effective settings. Returns `None` if one is missing or invalid.
+    pub fn parse<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Option<Cleanup> {
+        let policy = get(POLICY)?;
+        let number = |key| get(key)?.trim().parse::<i64>().ok();
         Some(Cleanup {
             is_compacted: policy.contains("compact"),
             retention_ms: Some(number(RETENTION)?).filter(|ms| *ms >= 0 && policy.contains("delete")),
@@ -59,65 +40,59 @@ impl Cleanup {
         })
     }
 
-    /// Returns whether a tombstone that was written at `since_ms` may be gone.
-    pub(super) fn may_lack_tombstones(&self, since_ms: i64) -> bool {
-        self.is_compacted && now_ms() - since_ms > self.delete_retention_ms
+    /// Returns whether a tombstone of this age may be gone.
+    pub(super) fn may_lack_tombstones(&self, age_ms: i64) -> bool {
+        self.is_compacted && age_ms > self.delete_retention_ms
     }
 }
 
-/// Returns the first offset of each partition that retention may not delete yet. Two clusters delete different segments, so the
-/// older records are no reason to copy a topic again.
-pub(super) async fn unexpired_starts(
-    primary: &Cluster,
+/// Returns the new primary's first offset of each partition that retention may not delete yet. Two clusters delete different
+/// segments, so the older records are no reason to copy a topic again.
+pub(super) async fn unexpired_starts<C: Clusters>(
+    clusters: &mut C,
     starts: Offsets,
     cleanups: &BTreeMap<String, Cleanup>,
-) -> Result<Offsets> {
-    let expiry = |at: &TopicPartition| Some((now_ms() - cleanups.get(&*at.topic)?.retention_ms?).max(0));
-    let times = starts.keys().filter_map(|at| Some((at.clone(), expiry(at)?)));
-    let found = logs::first_since(primary, times).await?;
+) -> Result<Offsets, C::Error> {
+    let now_ms = clusters.wall_ms();
+    let expiry = |id: &PartitionId| Some((now_ms - cleanups.get(&*id.topic)?.retention_ms?).max(0));
+    let times = starts.keys().filter_map(|id| Some((id.clone(), OffsetQuery::Since(expiry(id)?))));
+    let found = clusters.list_offsets(Side::Primary, times.collect()).await?;
     // Records without a timestamp are never found, whatever their age.
-    let dated = logs::first_since(primary, found.keys().map(|at| (at.clone(), 0))).await?;
-    let unexpired = |(at, start)| match (dated.get(&at), found.get(&at)) {
-        (Some(0..), Some(..0)) => (at, i64::MAX),
-        (Some(&first), Some(&offset)) if first >= 0 && first < offset => (at, offset),
-        _ => (at, start),
+    let any_time = found.keys().map(|id| (id.clone(), OffsetQuery::Since(0)));
+    let dated = clusters.list_offsets(Side::Primary, any_time.collect()).await?;
+    let unexpired = |(id, start)| match (dated.get(&id), found.get(&id)) {
+        (Some(0..), Some(..0)) => (id, i64::MAX),
+        (Some(&first), Some(&offset)) if first >= 0 && first < offset => (id, offset),
+        _ => (id, start),
     };
     Ok(starts.into_iter().map(unexpired).collect())
 }
 
-/// One of the two clusters, with its topics.
-pub(super) struct Side<'a> {
-    pub(super) cluster: &'a Destination,
-    pub(super) topics: &'a Topics,
-}
-
-impl Side<'_> {
-    fn measure(&self, ranges: &Ranges) -> Vec<(PartitionId, Request)> {
-        let request = |(id, range): (&PartitionId, &Range<i64>)| {
-            let command = Command::Measure { from: range.start, to: range.end };
-            (id.clone(), Request::new(self.topics[&*id.topic].id, "", command))
-        };
-        ranges.iter().map(request).collect()
-    }
+fn measure(topics: &Topics, ranges: &Ranges) -> Vec<(PartitionId, Request)> {
+    let request = |(id, range): (&PartitionId, &Range<i64>)| {
+        let command = Command::Measure { from: range.start, to: range.end };
+        (id.clone(), Request::new(topics[&*id.topic].id, "", command))
+    };
+    ranges.iter().map(request).collect()
 }
 
 /// Returns the partitions in which a replica of the old source has other bytes than the new primary, below the cut. A mirror
 /// copies batches unchanged, so one side was compacted. Equal or unknown sizes prove nothing: see [`super::gaps`].
-pub(super) async fn resized(
-    old: Side<'_>,
-    primary: Side<'_>,
+pub(super) async fn resized<C: Clusters>(
+    clusters: &mut C,
+    old: &Topics,
+    primary: &Topics,
     cuts: &Offsets,
-) -> Result<BTreeSet<PartitionId>> {
-    let range =
-        |(at, cut): (&TopicPartition, &i64)| (PartitionId::new(at.topic.clone(), at.partition), 0..*cut);
-    let mut ranges: Ranges = cuts.iter().map(range).filter(|(_, range)| !range.is_empty()).collect();
+) -> Result<BTreeSet<PartitionId>, C::Error> {
+    let mut ranges: Ranges =
+        cuts.iter().filter(|(_, cut)| **cut > 0).map(|(id, cut)| (id.clone(), 0..*cut)).collect();
     let mut resized = BTreeSet::new();
     while !ranges.is_empty() {
-        let own = old.cluster.ask_replicas(old.measure(&ranges)).await?;
-        let theirs = primary.cluster.ask_leaders(primary.measure(&ranges)).await?;
+        let own = clusters.ask_replicas(measure(old, &ranges)).await?;
+        let theirs = clusters.ask_leaders(Side::Primary, measure(primary, &ranges)).await?;
         for (id, range) in std::mem::take(&mut ranges) {
             let (Some(own), Some(theirs)) = (own.get(&id), theirs.get(&id)) else {
-                return Err(Error::failed(format!("{id} has not reported its log")));
+                return Err(Refusal::unreported(&id).into());
             };
             // Only the offsets that every log still has can be compared.
             let start = own.iter().map(|it| it.log_start).fold(theirs.log_start, i64::max);
@@ -157,7 +132,9 @@ impl Comparison<'_> {
     pub(super) fn obstacle(&self) -> Option<&'static str> {
         let is_beyond =
             |limit: i64, offset: fn(&Report) -> i64| self.replicas.iter().any(|it| offset(it) > limit);
-        if self.own.is_compacted && !self.primary.is_compacted {
+        if mutant::is("failback-never-copies-again") && !is_beyond(self.cut, |it| it.min_truncation) {
+            None
+        } else if self.own.is_compacted && !self.primary.is_compacted {
             Some("is compacted only here")
         } else if self.primary.is_compacted && is_beyond(self.cut, |it| it.end_offset) {
             // No replica can rule that out: the cleaner's checkpoint follows the swap of the segments, and is not replicated.

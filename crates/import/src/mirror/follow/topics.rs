@@ -1,28 +1,29 @@
-//! Decides which topics a mirror follows, and what its next recorded point is.
+//! Why a topic cannot be followed, and what the next recorded point is.
 
 use std::collections::BTreeMap;
 
-use ottla_import::{ImportState, PartitionId, Phase, Point, STATE_KEY};
+use ottla_base::mutant;
 
-use crate::capture::SourceTopic;
-use crate::import::is_local;
-use crate::mirrors::plan::{COPY_AGAIN, Topics};
-use crate::mirrors::records::{RecordedPoint, TopicStatus};
+use crate::mirror::Topics;
+use crate::mirror::records::{RecordedPoint, TopicStatus};
+use crate::{ImportState, PartitionId, Phase, Point, STATE_KEY, SourceTopic};
 
-/// Returns why the topic `name` cannot be followed.
-pub(super) fn problem(
-    name: &str,
-    source: Option<&SourceTopic>,
-    local: &Topics,
-    owner: &str,
-) -> Option<String> {
-    let Some(source) = source else {
-        return Some(
-            "the source no longer has it, or the mirror does not select it; its copy is kept until you delete the topic at the \
-             destination"
-                .to_owned(),
-        );
-    };
+/// The remedy for a copy that cannot be continued.
+pub(in crate::mirror) const COPY_AGAIN: &str =
+    "its copy is kept; delete the topic at the destination to copy it again";
+/// The start of the problem of a copy whose original was deleted.
+pub(in crate::mirror) const DELETED: &str = "the source no longer has it";
+
+/// Returns why a copy has no original among the selected topics.
+pub(super) fn absence(is_selected: bool) -> String {
+    let why = if is_selected { DELETED } else { "the mirror no longer selects it" };
+    format!(
+        "{why}; its copy is kept until you delete it at the destination, or make it writable with ottla mirror failover --topics"
+    )
+}
+
+/// Returns why the source's topic `name` cannot be followed.
+pub(super) fn problem(name: &str, source: &SourceTopic, local: &Topics, owner: &str) -> Option<String> {
     let original = source.configs.get(STATE_KEY).and_then(|text| text.parse::<ImportState>().ok());
     let is_own = |state: &ImportState| local.values().any(|topic| topic.id == state.source_topic_id);
     if original.is_some_and(|state| is_own(&state)) {
@@ -39,15 +40,13 @@ pub(super) fn problem(
             format!("the destination's topic is {} for {}, and is left alone", state.phase, state.owner)
         }
         Some(state) if state.source_topic_id != source.id => {
-            format!("the source's topic was deleted and created again; {COPY_AGAIN}")
+            format!(
+                "the source's topic was deleted and created again, or the source has lost its data; to use the old records, fail \
+                 over; {COPY_AGAIN}"
+            )
         }
         Some(_) => return None,
     })
-}
-
-/// Returns whether a copy's own settings differ from the planned ones.
-pub(super) fn has_other_settings(own: &BTreeMap<String, String>, planned: &BTreeMap<String, String>) -> bool {
-    own.iter().filter(|(key, _)| !is_local(key)).ne(planned)
 }
 
 /// Returns whether a copy without records has missed some, if the source's log starts at `start`. Whatever was deleted before
@@ -83,14 +82,7 @@ pub(super) fn next_point(
                 return None;
             }
         }
-        let carried = last
-            .point
-            .renamed(|name| (is_same(name) && !point.topics.contains_key(name)).then(|| name.to_owned()));
-        point.topics.extend(carried.topics);
-        for (group, offsets) in carried.groups {
-            point.groups.entry(group).or_default().extend(offsets);
-        }
-        point.next_producer_id = point.next_producer_id.max(last.point.next_producer_id);
+        point.inherit(&last.point.filtered(|name| is_same(name) && !mutant::is("point-forgets-sick-topic")));
     }
     let copies = point.topics.keys().filter_map(|name| Some((name.clone(), id(name)?.clone()))).collect();
     Some(RecordedPoint { point, copies })
@@ -100,15 +92,15 @@ pub(super) fn next_point(
 pub(super) fn is_unchanged(a: &RecordedPoint, b: &RecordedPoint) -> bool {
     (&a.point.topics, &a.point.groups, a.point.next_producer_id, &a.copies)
         == (&b.point.topics, &b.point.groups, b.point.next_producer_id, &b.copies)
+        && a.point.left_out.keys().eq(b.point.left_out.keys())
 }
 
 #[cfg(test)]
 mod tests {
-    use ottla_import::{GroupOffset, PartitionPoint, TopicPoint};
     use uuid::Uuid;
 
     use super::*;
-    use crate::import::DestinationTopic;
+    use crate::{DestinationTopic, GroupOffset, PartitionPoint, TopicPoint};
 
     #[test]
     fn only_a_new_name_or_the_mirrors_own_copy_is_followed() {
@@ -129,22 +121,21 @@ mod tests {
         };
         let state = |phase, owner: &str, id| Some(ImportState::new(phase, owner, id));
         let copy = local(state(Phase::Copying, "mirror.dr", original));
-        assert_eq!(problem("t", Some(&source), &copy, "mirror.dr"), None);
-        assert_eq!(problem("new", Some(&source), &copy, "mirror.dr"), None);
-        assert!(problem("t", None, &copy, "mirror.dr").is_some());
+        assert_eq!(problem("t", &source, &copy, "mirror.dr"), None);
+        assert_eq!(problem("new", &source, &copy, "mirror.dr"), None);
         for other in [
             None,
             state(Phase::Copying, "mirror.other", original),
             state(Phase::Truncating, "mirror.dr", original),
             state(Phase::Copying, "mirror.dr", Uuid::from_u128(3)),
         ] {
-            assert!(problem("t", Some(&source), &local(other), "mirror.dr").is_some());
+            assert!(problem("t", &source, &local(other), "mirror.dr").is_some());
         }
         let mut looped = source;
         looped
             .configs
             .insert(STATE_KEY.to_owned(), ImportState::new(Phase::Copying, "restore.x", own).to_string());
-        assert!(problem("renamed", Some(&looped), &local(None), "mirror.dr").is_some());
+        assert!(problem("renamed", &looped, &local(None), "mirror.dr").is_some());
     }
 
     fn point(ends: &[(&str, i64)]) -> Point {
@@ -158,17 +149,6 @@ mod tests {
             point.groups.entry("g".to_owned()).or_default().insert((*name).to_owned(), offsets);
         }
         point
-    }
-
-    #[test]
-    fn an_added_changed_or_removed_setting_is_a_difference() {
-        let settings = |text: &str| -> BTreeMap<String, String> {
-            let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-            pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
-        };
-        let differs = |own| has_other_settings(&settings(own), &settings("retention.ms=5"));
-        assert!(!differs("ottla.import=x leader.replication.throttled.replicas=* retention.ms=5"));
-        assert_eq!(["", "retention.ms=1", "cleanup.policy=compact retention.ms=5"].map(differs), [true; 3]);
     }
 
     #[test]
