@@ -586,6 +586,36 @@ pub const MUTANTS: &[Mutant] = &[
         1_000,
     ),
     in_recovery(
+        "point-forgets-sick-topic",
+        "import: a mirror's point drops the last cut of a topic that it leaves out",
+        400,
+    ),
+    in_recovery(
+        "failback-saves-only-tail",
+        "import: a failback does not save the start of a transaction that the failover aborted",
+        400,
+    ),
+    in_recovery(
+        "failback-never-copies-again",
+        "import: a failback keeps every log that can be truncated",
+        400,
+    ),
+    in_recovery(
+        "failback-keeps-offsets",
+        "import: a failback leaves a group after the offsets of the release",
+        400,
+    ),
+    in_recovery(
+        "failback-trusts-former-leader",
+        "import: a failback plans with the log of a leader that has restarted",
+        2_000,
+    ),
+    in_recovery(
+        "failback-awaits-no-replica",
+        "import: a failback goes on before every replica has removed its tail",
+        2_000,
+    ),
+    in_recovery(
         "release-aborts-all",
         "import: a release aborts the open transactions that the point commits",
         200,

@@ -12,7 +12,8 @@ use ottla_import::command::{Command, Report, Request, Verdict};
 use ottla_import::importer::Failure;
 use ottla_log::fs::{Disk, Fault as DiskFault, SimDisk};
 use ottla_log::{
-    CheckpointEntry, CheckpointKind, Compactor, DirOptions, Error, FlushWork, Flushed, LogDir, PartitionDir,
+    CheckpointEntry, CheckpointKind, Compactor, DirKind, DirOptions, Error, FlushWork, Flushed, LogDir,
+    PartitionDir,
 };
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -42,6 +43,7 @@ pub struct Replication {
     follower: (usize, i64),
     leader: usize,
     id: PartitionId,
+    topic_id: Uuid,
     body: Body,
 }
 
@@ -54,7 +56,7 @@ enum Body {
 
 pub struct Partition {
     pub replica: Replica,
-    topic_id: Uuid,
+    pub topic_id: Uuid,
     /// The leader epoch and partition epoch that the replica knows.
     version: (i32, i32),
     /// The time until which a request to the leader is in flight.
@@ -173,7 +175,8 @@ impl Process {
     fn start(disk: &SimDisk, epoch: i64) -> anyhow::Result<Process> {
         let options = DirOptions { disk: Arc::new(disk.clone()), ..DirOptions::default() };
         let dir = LogDir::open(Path::new(DIRECTORY), options)?;
-        let names = dir.partitions()?.into_iter().map(|it| (it.topic.into(), it.partition));
+        let current = dir.partitions()?.into_iter().filter(|it| it.kind == DirKind::Current);
+        let names = current.map(|it| (it.topic.into(), it.partition));
         let (mut checkpoints, unopened) = CheckpointFiles::read(&dir, names)?;
         checkpoints.create_missing(&unopened)?;
         let (checkpoints, image) = (RefCell::new(checkpoints), Image::default());
@@ -199,8 +202,12 @@ impl Process {
             found: is_held.then_some(found),
             closed: None,
         };
-        let Opened::Log(log, _) = opening.open_for(rules)? else {
-            panic!("SIM: topic names are never reused")
+        let log = match opening.open_for(rules)? {
+            Opened::Log(log, _) => log,
+            Opened::OfAnother { topic_id: deleted } => {
+                self.remove(id, deleted)?;
+                return self.open(id, topic_id, rules, now_ms);
+            }
         };
         self.checkpoints.borrow_mut().opened(&found, &log, &id.topic, id.index)?;
         self.unopened.take(&id.topic, id.index);
@@ -218,9 +225,24 @@ impl Process {
         Ok(())
     }
 
+    /// Removes the log of a topic that was deleted.
+    fn remove(&mut self, id: &PartitionId, topic_id: Uuid) -> Result<(), Error> {
+        self.partitions.remove(id);
+        self.unopened.take(&id.topic, id.index);
+        self.checkpoints.borrow_mut().reset(&[(&id.topic, id.index)])?;
+        let current = PartitionDir::current(&*id.topic, id.index);
+        self.dir.rename_partition(&current, &current.with_kind(DirKind::Delete(topic_id)))
+    }
+
     /// Opens the image's partitions, and gives them their roles and configurations.
     fn apply(&mut self, own: i32, image: &Image, segment_bytes: i32, now_ms: i64) -> Result<(), Error> {
         self.image = image.clone();
+        let is_deleted =
+            |(id, it): &(&PartitionId, &Partition)| image.topics.id_of(&id.topic) != Some(it.topic_id);
+        let deleted = self.partitions.iter().filter(is_deleted).map(|(id, it)| (id.clone(), it.topic_id));
+        for (id, topic_id) in deleted.collect::<Vec<_>>() {
+            self.remove(&id, topic_id)?;
+        }
         for (topic, index, known) in image.partitions() {
             let (id, state) = (PartitionId::new(topic.name.clone(), index), import_state(image, &topic.name));
             let current = self.partitions.get(&id).map(|it| it.replica.config().clone());
@@ -441,6 +463,9 @@ impl World {
 
     /// Serves an importer's request.
     pub(super) fn import(&mut self, ticket: u64, node: usize, id: &PartitionId, request: &Request) {
+        if !self.has_replica(node, id, request.topic_id) {
+            return self.respond(ticket, Err(ErrorCode::UnknownTopicId));
+        }
         let result = self.with(node, id, |partition, host| match partition.replica.import(request, host) {
             Ok(report)
                 if report.verdict == Verdict::Done && matches!(request.command, Command::Append { .. }) =>
@@ -461,6 +486,11 @@ impl World {
         if let Some(result) = result.unwrap_or(Some(Err(ErrorCode::NotLeaderOrFollower))) {
             self.respond(ticket, result);
         }
+    }
+
+    pub(super) fn has_replica(&self, node: usize, id: &PartitionId, topic_id: Uuid) -> bool {
+        let partition = self.nodes[node].process.as_ref().and_then(|process| process.partitions.get(id));
+        partition.is_some_and(|partition| partition.topic_id == topic_id)
     }
 
     fn is_isolated(&self, node: usize) -> bool {
@@ -539,7 +569,7 @@ impl World {
             });
         }
         if let Some((body, leader)) = request {
-            self.send_replication(Replication { follower: (node, epoch), leader, id, body });
+            self.send_replication(Replication { follower: (node, epoch), leader, id, topic_id, body });
         }
     }
 
@@ -551,10 +581,12 @@ impl World {
         }
     }
 
-    pub(super) fn replicate(&mut self, Replication { follower, leader, id, body }: Replication) {
+    pub(super) fn replicate(&mut self, Replication { follower, leader, id, topic_id, body }: Replication) {
         let (node, broker_epoch) = follower;
         let is_same_process = self.nodes[node].process.as_ref().is_some_and(|it| it.epoch == broker_epoch);
+        let receiver = if matches!(body, Body::Fetch(_) | Body::Offset(_)) { leader } else { node };
         let response = match body {
+            _ if !self.has_replica(receiver, &id, topic_id) => None,
             Body::Fetch(fetch) => self.with(leader, &id, |partition, host| {
                 Body::Fetched(
                     fetch,
@@ -592,7 +624,7 @@ impl World {
             }
         };
         if let Some(body) = response {
-            self.send_replication(Replication { follower, leader, id, body });
+            self.send_replication(Replication { follower, leader, id, topic_id, body });
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The destination's controller: the production decisions, whose records are committed at once.
 
 use ottla_import::importer::Failure;
-use ottla_import::{CHANGE_KEY, ImportState, Phase, STATE_KEY, TopicChange};
+use ottla_import::mirror::Topics;
+use ottla_import::{CHANGE_KEY, DestinationTopic, ImportState, Phase, STATE_KEY, TopicChange};
 use ottla_metadata::decide::{Bootstrap, CreateContext, Decision, RegistrationContext, Settings};
 use ottla_metadata::features::{self, ELIGIBLE_LEADER_REPLICAS};
 use ottla_metadata::image::ConfigResource;
@@ -10,10 +11,11 @@ use ottla_metadata::{Image, MetadataVersion};
 use ottla_protocol::messages::broker_registration_request::Listener;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{
     BrokerHeartbeatRequest, BrokerRegistrationRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    IncrementalAlterConfigsRequest,
+    DeleteTopicsRequest, IncrementalAlterConfigsRequest,
 };
 use ottla_replica::{alter_partition, altered_partitions};
 use ottla_replication::leader::{AlterIsrError, AlterPartitionResult, Proposal};
@@ -22,6 +24,9 @@ use uuid::Uuid;
 use crate::cluster::AnyConfig;
 
 pub const MIN_INSYNC_REPLICAS: i32 = 2;
+/// The owner and the source of every copy.
+pub const OWNER: &str = "simulated";
+pub const SOURCE_TOPIC_ID: Uuid = Uuid::from_u128(7);
 /// The failure of a request that a later step of the release has overtaken.
 pub const OTHER_STATE: &str = "the topic is in another state";
 
@@ -129,7 +134,7 @@ impl Controller {
         let known = |image: &Image| image.topics.by_name(name).map(|it| (it.id, it.partitions.len() as i32));
         match known(self.image()) {
             None => {
-                let state = ImportState::new(Phase::Copying, "simulated", Uuid::from_u128(7));
+                let state = ImportState::new(Phase::Copying, OWNER, SOURCE_TOPIC_ID);
                 let topic = CreatableTopic {
                     name: name.to_owned(),
                     num_partitions: count,
@@ -156,6 +161,24 @@ impl Controller {
             Some(_) => {}
         }
         known(self.image()).expect("SIM: the topic exists")
+    }
+
+    pub fn topics(&self) -> Topics {
+        let mut topics = Topics::new();
+        for (topic, ..) in self.image().partitions() {
+            let described: &mut DestinationTopic = topics.entry(topic.name.to_string()).or_default();
+            described.id = topic.id;
+            described.partitions += 1;
+            described.state = import_state(self.image(), &topic.name);
+        }
+        topics
+    }
+
+    pub fn delete(&mut self, topic_id: Uuid) {
+        let topics = vec![DeleteTopicState { name: None, topic_id }];
+        let request = DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() };
+        let decision = self.inner.view().delete_topics(&request, 6, &|_, _| true);
+        self.commit(decision);
     }
 
     pub fn change(&mut self, topic: &str, change: &TopicChange) -> Result<(), Failure> {

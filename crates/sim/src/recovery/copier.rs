@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use ottla_import::mirror::follow::Follower;
 use ottla_import::tracker::{Coordinators, Ends, OFFSETS_TOPIC, Survey, TRANSACTIONS_TOPIC};
-use ottla_import::{GroupOffset, GroupOffsets, Point, Tracker};
+use ottla_import::{GroupOffset, GroupOffsets, Tracker};
 
-use super::source::TOPICS;
+use super::source::{TABLE, TOPICS};
 use super::workload::PIPELINES;
 use super::{Event, World};
 
@@ -40,10 +41,16 @@ pub struct Copier {
     survey: Option<RunningSurvey>,
     /// When each survey began, by the time of its end.
     began: BTreeMap<i64, i64>,
-    /// A mirror's points that the destination has not committed yet.
-    pub pending: VecDeque<Point>,
+    pub follower: Follower,
     pub stalled_until: BTreeMap<usize, i64>,
     pub is_stopped: bool,
+}
+
+impl Copier {
+    pub fn drop_surveys(&mut self) {
+        self.survey = None;
+        self.tracker.drop_surveys();
+    }
 }
 
 impl World {
@@ -55,10 +62,15 @@ impl World {
 
     /// Replaces the copier by a new process. If `is_stale`, the old importer goes on.
     pub(super) fn restart_copier(&mut self, is_stale: bool) {
-        if self.chosen.is_none() {
+        let is_failing_back = self.copier.is_stopped && !self.plan.is_mirror && !self.nodes.is_empty();
+        if self.chosen.is_none() && is_failing_back {
+            // The failback is killed between its requests instead.
+            return;
+        } else if self.chosen.is_none() {
             self.trace.note(self.now, format_args!("the copier restarts"));
             let next_producer_id = self.recorded.last().map_or(0, |point| point.next_producer_id);
-            self.copier = Copier { tracker: Tracker::new(next_producer_id), ..Copier::default() };
+            let follower = self.journal.follower();
+            self.copier = Copier { tracker: Tracker::new(next_producer_id), follower, ..Copier::default() };
             self.discover_partitions();
         }
         if !self.nodes.is_empty() {
@@ -103,7 +115,8 @@ impl World {
         }
         let delay = self.random.between(1, FETCH_MS);
         self.after(delay, Event::Fetch(at));
-        let is_stalled = self.copier.stalled_until.get(&at).is_some_and(|until| self.now < *until);
+        let is_stalled = self.copier.stalled_until.get(&at).is_some_and(|until| self.now < *until)
+            || self.is_offline(&self.source.logs[at].id.topic);
         let Some(&from) = self.copier.positions.get(&at).filter(|_| !is_stalled) else { return };
         let log = &self.source.logs[at];
         let (id, start, is_imported) = (log.id.clone(), log.start, self.is_mirroring() && !log.is_internal());
@@ -138,15 +151,23 @@ impl World {
         self.take_points();
     }
 
+    fn is_offline(&self, topic: &str) -> bool {
+        topic == TABLE && self.now < self.offline_until
+    }
+
     fn take_points(&mut self) {
-        while let Some(point) = self.copier.tracker.poll() {
+        while let Some(mut point) = self.copier.tracker.poll() {
+            if !point.topics.contains_key(TABLE) {
+                point.left_out.insert(TABLE.to_owned(), "it is offline".to_owned());
+            }
             self.trace.note(self.now, format_args!("{point:?}"));
             self.check_point(&point, self.copier.began[&point.time_ms]);
             self.points.push(point.clone());
             if self.is_mirroring() {
-                self.copier.pending.push_back(point);
+                self.copier.follower.handle_point(point);
                 self.drive_importer(self.importers.current);
             } else {
+                self.recorded.last().inspect(|last| point.inherit(last));
                 self.recorded.push(point);
             }
         }
@@ -238,7 +259,8 @@ impl World {
             return None;
         }
         let ends = |topic| self.source.partitions(topic).into_iter().map(|at| survey.ends[at]).collect();
-        let topics = TOPICS.map(|topic| (topic.to_owned(), (String::new(), ends(topic)))).into();
+        let online = TOPICS.into_iter().filter(|topic| !self.is_offline(topic));
+        let topics = online.map(|topic| (topic.to_owned(), (String::new(), ends(topic)))).collect();
         let coordinators = match self.plan.is_hidden {
             true => Coordinators::Hidden(survey.groups),
             false => {

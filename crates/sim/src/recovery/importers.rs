@@ -45,6 +45,11 @@ impl Importers {
         &mut self.running.get_mut(&self.current).expect("SIM: an importer runs").0
     }
 
+    /// Ends all importers, and forgets their release.
+    pub fn reset(&mut self) {
+        *self = Importers { current: self.current, ..Importers::default() };
+    }
+
     pub fn obstacle(&self) -> Option<&str> {
         self.running.get(&self.current)?.0.obstacle()
     }
@@ -83,6 +88,9 @@ impl World {
 
     /// Creates the topics and partitions that the destination lacks, and adds the read-only ones to the importer.
     pub(super) fn add_topics(&mut self) {
+        if self.is_mirroring() {
+            return self.follow_topics();
+        }
         for name in TOPICS {
             let count = match &self.chosen {
                 Some(point) => point.topics[name].partitions.len(),
@@ -111,6 +119,10 @@ impl World {
         while let Some(notice) = self.importers.running.get_mut(&number).and_then(|it| it.0.next_event()) {
             self.trace.note(self.now, format_args!("importer {number}: {notice:?}"));
             match notice {
+                Notice::Position(id, position) if is_current && self.is_mirroring() => {
+                    self.copier.follower.handle_position(id, position);
+                    self.apply_effects();
+                }
                 Notice::Position(id, position) if is_current => {
                     self.resume(&id, position.map_or(0, |it| it.offset))
                 }
@@ -142,14 +154,10 @@ impl World {
         }
     }
 
-    /// Continues a partition where the destination's copy ends.
+    /// Continues the restore of a partition where the destination's copy ends.
     fn resume(&mut self, id: &PartitionId, offset: i64) {
         let at = self.source.position(id);
-        if self.is_mirroring() {
-            // Their batches may have been compacted by the time they are fetched again.
-            self.copier.pending.clear();
-            self.track(at, offset);
-        } else if let Some(point) = self.chosen.as_ref().filter(|_| !self.plan.is_mirror) {
+        if let Some(point) = self.release_point().filter(|_| !self.plan.is_mirror) {
             let cut = &point.topics[&*id.topic].partitions[id.index as usize];
             let (importer, mut from) = (self.importers.importer(), offset.max(cut.log_start));
             importer.skip(id, offset, from);
@@ -176,13 +184,7 @@ impl World {
                 importer.release(&point).expect("SIM: the point has every partition");
             }
             Some(_) => {}
-            None => {
-                while let Some(point) = self.copier.pending.pop_front_if(|point| importer.has(point)) {
-                    self.trace.note(self.now, format_args!("the point of {} is recorded", point.time_ms));
-                    importer.advance(&point);
-                    self.recorded.push(point);
-                }
-            }
+            None => self.record_point(),
         }
     }
 

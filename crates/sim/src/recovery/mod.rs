@@ -1,4 +1,5 @@
-//! Backup, restore and mirror: the production `Tracker` and `Importer`, between a model of a source and production replicas.
+//! Backup, restore and mirror: the production `Tracker`, `Importer` and decisions of a mirror, between a model of a source and
+//! production replicas.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -7,12 +8,17 @@
 //! | `copier` | the fetches and surveys that feed the tracker |
 //! | `importers` | the importers, and their requests to the destination |
 //! | `controller`, `brokers` | the destination |
+//! | `mirror` | the mirror's agent: its follower, its records and the plan of its release |
+//! | `failback`, `clusters` | the source as a second cluster, and the requests of a failback to the two |
 //! | `points`, `released` | the invariants of a point, and of the released topics |
 
 mod brokers;
+mod clusters;
 mod controller;
 mod copier;
+mod failback;
 mod importers;
+mod mirror;
 pub mod plan;
 mod points;
 mod released;
@@ -31,8 +37,9 @@ use brokers::{Node, Replication};
 use controller::Controller;
 use copier::Copier;
 use importers::{Importers, Message};
+use mirror::Journal;
 use plan::{Fault, Plan};
-use source::{ACCOUNTS, Batch, STAGED, Source};
+use source::{ACCOUNTS, Batch, STAGED, Source, TABLE};
 use workload::{Client, Transaction};
 
 /// The time of every record, and of the wall clocks at the start.
@@ -78,6 +85,9 @@ pub struct World {
     recorded: Vec<Point>,
     /// The point of the restore or failover, once that is decided.
     chosen: Option<Point>,
+    journal: Journal,
+    /// The time until which the compacted topic of the source is offline.
+    offline_until: i64,
     importers: Importers,
     controller: Controller,
     nodes: Vec<Node>,
@@ -87,6 +97,10 @@ impl World {
     pub fn new(seed: u64, keep: usize, reduce: impl FnOnce(&mut Plan)) -> World {
         let mut plan = Plan::of_seed(seed);
         reduce(&mut plan);
+        World::of_plan(seed, keep, plan)
+    }
+
+    fn of_plan(seed: u64, keep: usize, plan: Plan) -> World {
         World {
             now: 0,
             trace: Trace::new(keep),
@@ -104,6 +118,8 @@ impl World {
             points: Vec::new(),
             recorded: Vec::new(),
             chosen: None,
+            journal: Journal::default(),
+            offline_until: 0,
             importers: Importers::default(),
             controller: Controller::new(seed),
             nodes: Vec::new(),
@@ -131,19 +147,23 @@ impl World {
             self.run_to("no points are found under load", |world| world.recorded.len() >= before + 2);
         }
         if self.plan.is_mirror && !self.plan.is_promoted {
-            self.release_at(self.recorded.last().cloned());
+            self.release_mirror();
         }
         self.is_loaded = false;
         self.run_to("no point has all records of an idle source", World::has_complete_point);
         self.copier.is_stopped = true;
-        if self.chosen.is_none() {
-            let newest = self.recorded.len() - 1;
-            let at = if self.plan.is_mirror { newest } else { self.random.index(newest + 1) };
-            self.release_at(self.recorded.get(at).cloned());
+        if self.chosen.is_none() && self.plan.is_mirror {
+            self.release_mirror();
+        } else if self.chosen.is_none() {
+            let at = self.random.index(self.recorded.len());
+            self.release_at(self.recorded[at].clone());
         }
         self.run_to("the topics are not released", |world| world.importers.is_released);
         self.faults_until.1 = self.now;
         self.use_released_topics();
+        if self.plan.is_mirror && self.plan.fails_back {
+            self.fail_back();
+        }
     }
 
     fn has_complete_point(&self) -> bool {
@@ -156,8 +176,7 @@ impl World {
     }
 
     /// Decides on a restore or a failover.
-    fn release_at(&mut self, point: Option<Point>) {
-        let Some(point) = point else { return };
+    fn release_at(&mut self, point: Point) {
         self.trace.note(self.now, format_args!("the release begins at {point:?}"));
         self.faults_until.1 = self.now + RELEASE_FAULTS_MS.min(self.plan.fault_phase_ms);
         self.chosen = Some(point);
@@ -250,6 +269,11 @@ impl World {
         }
         if self.happens(Fault::Lag, 150) {
             self.copier.stalled_until.insert(at, self.now + self.random.between(50, 600));
+        }
+        if !self.recorded.is_empty() && self.happens(Fault::Offline, 25) {
+            self.offline_until = self.now + self.random.between(50, 900);
+            self.trace.note(self.now, format_args!("{TABLE} is offline until {}", self.offline_until));
+            self.copier.drop_surveys();
         }
         for (fault, is_stale) in [(Fault::KillCopier, false), (Fault::StaleCopier, true)] {
             if self.happens(fault, 40) {

@@ -23,6 +23,8 @@ pub enum Fault {
     Elect,
     /// A topic of the source gets a partition.
     Grow,
+    /// The compacted topic cannot be read for a while, and the points go on without it.
+    Offline,
     /// The fetches of one source partition stall.
     Lag,
     /// The copier is killed.
@@ -67,6 +69,8 @@ pub struct Plan {
     pub segment_bytes: i32,
     pub faults: Vec<Fault>,
     pub fault_phase_ms: i64,
+    /// Whether the source of a mirror becomes a copy of the destination afterwards.
+    pub fails_back: bool,
 }
 
 impl Plan {
@@ -87,8 +91,9 @@ impl Plan {
             round_trip_ms: [2, 15, 80][random.index(if is_hidden { 2 } else { 3 })],
             fetch_batches: [8, 1_000][random.index(2)],
             segment_bytes: [2_000, 20_000][random.index(2)],
-            faults: source.into_iter().chain(copy).filter(|_| random.chance(650)).collect(),
+            faults: source.into_iter().chain(copy).chain([Offline]).filter(|_| random.chance(650)).collect(),
             fault_phase_ms: 2_500,
+            fails_back: random.chance(400),
         }
     }
 

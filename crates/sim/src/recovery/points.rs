@@ -62,19 +62,27 @@ impl World {
             }
             visible.push(batches);
         }
-        self.check_transactions(&visible, began);
+        self.check_transactions(point, &visible, began);
         self.check_pipelines(point, &visible);
     }
 
-    fn check_transactions(&self, visible: &[Vec<&Batch>], began: i64) {
+    fn check_transactions(&self, point: &Point, visible: &[Vec<&Batch>], began: i64) {
         let mut counts = vec![0; self.transactions.len()];
         for batch in visible.iter().flatten() {
             if let Kind::Transactional(number) = batch.kind {
                 counts[number] += 1;
             }
         }
+        // A transaction is whole if it has its batches in the topics that the point does not leave out.
+        let mut left_out = vec![0; self.transactions.len()];
+        let logs = self.source.logs.iter().filter(|log| point.left_out.contains_key(&*log.id.topic));
+        for batch in logs.flat_map(|log| &log.truth) {
+            if let Kind::Transactional(number) = batch.kind {
+                left_out[number] += 1;
+            }
+        }
         for (number, (transaction, count)) in self.transactions.iter().zip(counts).enumerate() {
-            let is_whole = transaction.is_prepared && count == transaction.batches;
+            let is_whole = transaction.is_prepared && count + left_out[number] == transaction.batches;
             let may_be_absent = transaction.committed_at.is_none_or(|at| at >= began);
             assert!(
                 is_whole || (count == 0 && may_be_absent),

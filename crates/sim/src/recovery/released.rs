@@ -11,7 +11,7 @@ use super::source::{Kind, Log as SourceLog, Pair, committed};
 use super::{RECOVERY_MS, WALL_MS, World};
 
 /// Returns all batches of a log from its start on.
-fn read_all(log: &Log) -> Vec<u8> {
+pub(super) fn read_all(log: &Log) -> Vec<u8> {
     let (mut bytes, mut offset) = (Vec::new(), log.log_start());
     loop {
         let read = log.read(offset, 1 << 30, true, ReadUpTo::LogEnd).expect("SIM: the log can be read");
@@ -165,7 +165,7 @@ impl World {
         })
     }
 
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         let deadline = self.now + RECOVERY_MS;
         while let Some(why) = self.unrest() {
             assert!(self.now < deadline, "invariant 10 broken: after the release, {why}");

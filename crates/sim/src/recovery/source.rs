@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_import::PartitionId;
 use ottla_import::tracker::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_records::control::end_transaction_batch;
-use ottla_records::{BatchBuilder, NewRecord};
+use ottla_records::{BatchBuilder, ControlRecord, NewRecord};
 
 use super::WALL_MS;
 
@@ -49,6 +49,34 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// Decodes a batch of a real log. It takes every transaction for the first, because their numbers are not in the batches.
+    pub fn decoded(batch: &ottla_records::Batch<'_>) -> Rc<Batch> {
+        let records = || batch.plain_records().expect("SIM: nothing is compressed").flatten();
+        let marker =
+            records().next().filter(|_| batch.is_control()).map(|record| ControlRecord::parse(&record));
+        let kind = match marker {
+            Some(marker) => {
+                Kind::Marker(matches!(marker, Ok(ControlRecord::EndTransaction { commit: true, .. })))
+            }
+            None if batch.is_transactional() && !batch.is_control() => Kind::Transactional(0),
+            None => Kind::Plain,
+        };
+        let pair = |it: ottla_records::Record<'_>| {
+            let key = Bytes::copy_from_slice(it.key.unwrap_or_default());
+            (it.offset, (key, it.value.map(Bytes::copy_from_slice)))
+        };
+        Rc::new(Batch {
+            base: batch.base_offset,
+            end: batch.next_offset(),
+            leader_epoch: batch.partition_leader_epoch,
+            producer: (batch.producer_id, batch.producer_epoch),
+            sequence: batch.base_sequence,
+            kind,
+            records: records().filter(|_| !batch.is_control()).map(pair).collect(),
+            bytes: Bytes::copy_from_slice(batch.bytes()),
+        })
+    }
+
     fn encoded(mut self) -> Rc<Batch> {
         let (id, epoch) = self.producer;
         self.bytes = Bytes::from(if let Kind::Marker(commit) = self.kind {
@@ -89,6 +117,7 @@ pub fn committed<'a>(
     visible
 }
 
+#[derive(Clone)]
 pub struct Log {
     pub id: PartitionId,
     pub start: i64,
@@ -187,6 +216,7 @@ impl Log {
     }
 }
 
+#[derive(Clone)]
 pub struct Source {
     /// A partition keeps its position here.
     pub logs: Vec<Log>,
