@@ -131,7 +131,7 @@ pub fn run(tally: &mut Tally, _: System) {
     }
 }
 
-fn recreate(nodes: &Nodes, topic: &str, values: &[&str]) -> Result<()> {
+pub fn recreate(nodes: &Nodes, topic: &str, values: &[&str]) -> Result<()> {
     Client::connect(nodes.ports()[0])?.delete_topic(topic)?;
     until("the deletion", TIMEOUT, || Ok(nodes.view()?.partitions.keys().all(|(name, _)| name != topic)))?;
     write_topic(nodes, topic, &[], values)

@@ -14,14 +14,14 @@ use crate::programs::until;
 
 const TOPIC: &str = "orders";
 
-fn commit(nodes: &Nodes, group: &str, offset: i64) -> Result<()> {
+pub fn commit(nodes: &Nodes, group: &str, offset: i64) -> Result<()> {
     wait_for("the group coordinator", || {
         let mut client = log::leader(nodes, TOPIC, 0)?;
         client.find_coordinator(group).and_then(|()| client.commit(group, TOPIC, offset))
     })
 }
 
-fn ensure_offset(nodes: &Nodes, group: &str, expected: i64) -> Result<()> {
+pub fn ensure_offset(nodes: &Nodes, group: &str, expected: i64) -> Result<()> {
     let found = log::committed_offsets(nodes, group, TOPIC, 1)?;
     ensure!(found == [expected], "the group {group} is at {found:?}, not at {expected}");
     Ok(())

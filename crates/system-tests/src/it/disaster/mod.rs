@@ -1,6 +1,7 @@
 //! Backup, restore and mirror of a busy cluster, from either kind of source and with each kind of store.
 
 pub mod accidents;
+pub mod bad_day;
 mod groups;
 pub mod hosted;
 mod recopies;

@@ -1,4 +1,4 @@
-//! One node with a backup, and another that mirrors it: a lagging copy, a lost source, a gap and a recreated topic.
+//! One node with a backup, and another that mirrors it: a lagging copy, a lost source, a gap, and a recreated and an unreadable topic.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -15,6 +15,7 @@ use crate::server::{System, free_ports};
 pub const ALERTS: &[&str] = &[
     "OttlaBackupDown",
     "OttlaBackupGap",
+    "OttlaBackupTopicsFailed",
     "OttlaMirrorLagHigh",
     "OttlaMirrorPointOld",
     "OttlaMirrorTopicsFailed",
@@ -30,7 +31,11 @@ fn ottla(name: &str, arguments: &[&str], rig: &Rig) -> Result<Command> {
 pub fn run() -> Result<()> {
     let dir = scratch("monitoring-recovery")?;
     let program = Program::of(System::Ottla);
-    let mut source = Rig::started(&program, &scratch("monitoring-recovery-source")?, 1, &[])?;
+    let authorizer = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let mut source = Rig::started(&program, &scratch("monitoring-recovery-source")?, 1, &authorizer)?;
     let mut standby = Rig::new(&program, &dir, 1)?;
     standby.cluster_id = "StandbyOfTheMonitoredA".to_owned();
     standby.start()?;
@@ -80,6 +85,11 @@ pub fn run() -> Result<()> {
     prometheus.inject(&["OttlaMirrorTopicsFailed"], || {
         source.delete_topic("scratch")?;
         source.topic("scratch", 1, &[])
+    })?;
+    prometheus.inject(&["OttlaBackupTopicsFailed"], || {
+        let only_describe =
+            ["--add", "--allow-principal", "User:ANONYMOUS", "--operation", "Describe", "--topic", "scratch"];
+        process::checked(&mut ottla("kafka-acls", &only_describe, &source)?, TIMEOUT)
     })?;
     standby.check()?;
     prometheus.finish(ALERTS)

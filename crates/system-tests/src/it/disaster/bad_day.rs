@@ -1,0 +1,264 @@
+//! Backups and mirrors beside sick topics, and the tasks that concern only some topics.
+
+use anyhow::{Result, ensure};
+
+use super::accidents::recreate;
+use super::groups::{commit, ensure_offset};
+use super::switches::{command, failback, mirrored};
+use super::{ensure_values, write, write_topic};
+use crate::cluster::nodes::Nodes;
+use crate::cluster::rig::{TIMEOUT, wait_for};
+use crate::disaster::drill::{self, at};
+use crate::disaster::lab::{Lab, Software};
+use crate::programs::until;
+use crate::server::System;
+use crate::tally::Tally;
+
+/// Runs the group `disaster-bad-day`.
+pub fn run(tally: &mut Tally, _: System) {
+    type Test = fn(&Lab) -> Result<()>;
+    let tests: [(&str, &str, Test); 7] = [
+        ("source", "a backup and a mirror go on without an offline topic, until it returns", offline_topic),
+        ("copy", "a failover leaves an offline copy to a later failover", offline_copy),
+        ("some", "a mirror's topics change in place, and move one at a time", one_at_a_time),
+        ("restore", "a restore of some topics changes no other ACL and no quota", partial_restore),
+        ("offsets", "a restore of offsets alone changes only the chosen groups", offsets_only),
+        ("history", "a recreated topic makes the operator choose, and survives a prune", new_history),
+        ("warnings", "a mirror names the schemas and groups that a failover would lack", warnings),
+    ];
+    for (dir, name, test) in tests {
+        tally.check(name, || Lab::new(&format!("disaster-bad-day/{dir}"))?.run(test));
+    }
+}
+
+/// Runs the command, and checks that it prints each of the texts.
+fn prints(lab: &Lab, line: &str, texts: &[&str]) -> Result<()> {
+    let output = lab.attempt(line)?;
+    let printed = output.stdout + &output.stderr;
+    let missing = texts.iter().find(|text| !printed.contains(*text));
+    ensure!(missing.is_none(), "`ottla {line}` does not print {missing:?}: {printed}");
+    Ok(())
+}
+
+fn has_topic(nodes: &Nodes, topic: &str) -> Result<bool> {
+    Ok(nodes.view()?.partitions.keys().any(|(name, _)| name == topic))
+}
+
+fn back_up(lab: &Lab, nodes: &Nodes) -> Result<()> {
+    lab.succeeds(&format!("backup run {} --to URL --once", at(nodes))).map(drop)
+}
+
+fn offline_topic(lab: &Lab) -> Result<()> {
+    let mut source = lab.cluster("source", Software::Ottla, 3)?;
+    let standby = lab.cluster("standby", Software::Ottla, 1)?;
+    let restored = lab.cluster("restored", Software::Ottla, 1)?;
+    write_topic(&source, "orders", &[], &["before"])?;
+    lab.succeeds(&format!("kafka-topics {} --create --topic scratch --replica-assignment 3", at(&source)))?;
+    write(&source, "scratch", &["before"])?;
+    let mut backup = drill::start_backup(lab, &source)?;
+    drill::create_mirror(lab, &source, &standby)?;
+    drill::wait_for_point(lab, &mut backup)?;
+    drill::wait_for_mirror(lab, &standby)?;
+
+    source.kill(3)?;
+    write(&source, "orders", &["meanwhile"])?;
+    drill::wait_for_point(lab, &mut backup)?;
+    // The first point after the call may have begun before it.
+    (0..2).try_for_each(|_| {
+        lab.fails(&(command("status", &standby) + " --wait 60"), "scratch-0 has no leader")
+    })?;
+    wait_for("the backup's report", || {
+        prints(lab, &format!("status -b {}", source.bootstrap()), &["the topic scratch is only"])
+    })?;
+    lab.fails(&(command("failover", &standby) + " --yes"), "--allow-outdated-topics")?;
+    let restore = format!("restore --from URL {} --yes", at(&restored));
+    prints(lab, &restore, &["the topic scratch is only backed up until"])?;
+    ensure_values(&restored, "orders", &["before", "meanwhile"])?;
+    ensure_values(&restored, "scratch", &["before"])?;
+
+    drill::heal(&mut source)?;
+    write(&source, "scratch", &["after"])?;
+    wait_for("a restore point with the topic", || {
+        let line = format!("restore --from URL {} --topics scratch --rename scratch=again", at(&restored));
+        let plan = lab.attempt(&(line + " --json"))?.stdout;
+        ensure!(plan.contains("again") && !plan.contains("only backed up"), "the plan is {plan}");
+        Ok(())
+    })?;
+    wait_for("the copy", || ensure_values(&standby, "scratch", &["before", "after"]))?;
+    wait_for("a point with the topic", || {
+        drill::wait_for_mirror(lab, &standby)?;
+        lab.succeeds(&(command("failover", &standby) + " --yes"))
+    })?;
+    ensure_values(&standby, "scratch", &["before", "after"])?;
+    ensure_values(&standby, "orders", &["before", "meanwhile"])
+}
+
+fn offline_copy(lab: &Lab) -> Result<()> {
+    let source = lab.cluster("source", Software::Ottla, 1)?;
+    let mut standby = lab.cluster("standby", Software::Ottla, 3)?;
+    for topic in ["orders", "scratch"] {
+        write_topic(&source, topic, &[], &["first"])?;
+    }
+    drill::create_mirror(lab, &source, &standby)?;
+    drill::wait_for_mirror(lab, &standby)?;
+    let plan = r#"{"partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]},
+        {"topic": "scratch", "partition": 0, "replicas": [3]}], "version": 1}"#;
+    std::fs::write(lab.dir.join("plan.json"), plan)?;
+    let reassign = format!("kafka-reassign-partitions {} --reassignment-json-file plan.json", at(&standby));
+    lab.succeeds(&format!("{reassign} --execute"))?;
+    until("the reassignment", TIMEOUT, || {
+        Ok(lab.succeeds(&format!("{reassign} --verify"))?.matches("is completed").count() == 2)
+    })?;
+
+    standby.kill(3)?;
+    write(&source, "orders", &["second"])?;
+    drill::wait_for_mirror(lab, &standby)?;
+    drill::destroy(source)?;
+    let failover = command("failover", &standby) + " --yes";
+    prints(lab, &failover, &["scratch stays read-only"])?;
+    write(&standby, "orders", &["third"])?;
+
+    drill::heal(&mut standby)?;
+    drill::ensure_read_only(&standby, "scratch")?;
+    lab.succeeds(&failover)?;
+    write(&standby, "scratch", &["second"])?;
+    ensure_values(&standby, "scratch", &["first", "second"])?;
+    ensure_values(&standby, "orders", &["first", "second", "third"])
+}
+
+fn one_at_a_time(lab: &Lab) -> Result<()> {
+    let [old, new] = [lab.cluster("old", Software::Ottla, 1)?, lab.cluster("new", Software::Ottla, 1)?];
+    for topic in ["orders", "billing", "audit"] {
+        write_topic(&old, topic, &[], &["first"])?;
+    }
+    commit(&old, "shop", 1)?;
+    lab.succeeds(&format!(
+        "{} --source {} --topics orders,billing",
+        command("create", &new),
+        old.bootstrap()
+    ))?;
+    drill::wait_for_mirror(lab, &new)?;
+    ensure!(!has_topic(&new, "audit")?, "the mirror has copied a topic that it does not select");
+    lab.succeeds(&(command("update", &new) + " --topics orders,billing,audit"))?;
+    wait_for("the added topic", || ensure_values(&new, "audit", &["first"]))?;
+
+    lab.succeeds(&(command("promote", &new) + " --topics orders --yes"))?;
+    drill::ensure_read_only(&old, "orders")?;
+    drill::ensure_read_only(&new, "billing")?;
+    write(&new, "orders", &["promoted"])?;
+    commit(&new, "shop", 2)?;
+    write(&old, "billing", &["second"])?;
+    drill::wait_for_mirror(lab, &new)?;
+    ensure_offset(&new, "shop", 2)?;
+
+    lab.succeeds(&(command("failover", &new) + " --exclude audit --yes"))?;
+    write(&new, "billing", &["failed-over"])?;
+    write(&old, "audit", &["second"])?;
+    lab.fails(&failback(&old, &new), "has not released all")?;
+    lab.succeeds(&(command("promote", &new) + " --yes"))?;
+    ensure_offset(&new, "shop", 2)?;
+
+    lab.succeeds(&failback(&old, &new))?;
+    drill::wait_for_mirror(lab, &old)?;
+    ensure_values(&old, "orders", &["first", "promoted"])?;
+    ensure_values(&old, "billing", &["first", "second", "failed-over"])?;
+    ensure_values(&old, "audit", &["first", "second"])
+}
+
+fn partial_restore(lab: &Lab) -> Result<()> {
+    let settings = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS"),
+    ];
+    let mut nodes = lab.format("live", Software::Ottla, 1, &settings)?;
+    nodes.start_and_wait()?;
+    let acls = format!("kafka-acls {} --force", at(&nodes));
+    let quotas = format!("kafka-configs {} --entity-type users --entity-name alice", at(&nodes));
+    let rules = ["User:alice --topic orders", "User:mallory --topic payroll"];
+    let change_acls = |verb: &str| {
+        let change =
+            |rule| lab.succeeds(&format!("{acls} --{verb} --operation Read --allow-principal {rule}"));
+        rules.into_iter().try_for_each(|rule| change(rule).map(drop))
+    };
+    for topic in ["orders", "payroll"] {
+        write_topic(&nodes, topic, &[], &["first"])?;
+    }
+    change_acls("add")?;
+    lab.succeeds(&format!("{quotas} --alter --add-config producer_byte_rate=1000"))?;
+    back_up(lab, &nodes)?;
+
+    change_acls("remove")?;
+    lab.succeeds(&format!("{quotas} --alter --add-config producer_byte_rate=2000"))?;
+    lab.succeeds(&format!("kafka-topics {} --delete --topic orders", at(&nodes)))?;
+    until("the deletion", TIMEOUT, || Ok(!has_topic(&nodes, "orders")?))?;
+    let restore = format!("restore --from URL {} --exclude payroll --acls --yes", at(&nodes));
+    prints(lab, &restore, &["new ACL", "User:alice", "--quotas restores them"])?;
+    ensure_values(&nodes, "orders", &["first"])?;
+    let listed = lab.succeeds(&format!("kafka-acls {} --list", at(&nodes)))?;
+    ensure!(listed.contains("alice") && !listed.contains("mallory"), "the ACLs are {listed}");
+    prints(lab, &format!("{quotas} --describe"), &["producer_byte_rate=2000"])?;
+
+    prints(lab, &format!("{restore} --quotas"), &["from 2000 to 1000"])?;
+    wait_for("the quota", || prints(lab, &format!("{quotas} --describe"), &["producer_byte_rate=1000"]))
+}
+
+fn offsets_only(lab: &Lab) -> Result<()> {
+    let nodes = lab.cluster("live", Software::Ottla, 1)?;
+    write_topic(&nodes, "orders", &[], &["first", "second"])?;
+    ["billing", "shop"].iter().try_for_each(|group| commit(&nodes, group, 1))?;
+    back_up(lab, &nodes)?;
+    write(&nodes, "orders", &["third"])?;
+    ["billing", "shop"].iter().try_for_each(|group| commit(&nodes, group, 3))?;
+
+    let restore = format!("restore --from URL {} --offsets-only --groups billing", at(&nodes));
+    prints(lab, &restore, &["billing", "from 3 to 1"])?;
+    ensure_offset(&nodes, "billing", 3)?;
+    lab.succeeds(&format!("{restore} --yes"))?;
+    ensure_offset(&nodes, "billing", 1)?;
+    ensure_offset(&nodes, "shop", 3)?;
+    ensure_values(&nodes, "orders", &["first", "second", "third"])?;
+
+    recreate(&nodes, "orders", &[])?;
+    lab.fails(&format!("{restore} --yes"), "orders")
+}
+
+fn new_history(lab: &Lab) -> Result<()> {
+    let [source, restored] =
+        [lab.cluster("source", Software::Ottla, 1)?, lab.cluster("restored", Software::Ottla, 1)?];
+    for topic in ["orders", "other"] {
+        write_topic(&source, topic, &[], &["first", "second"])?;
+    }
+    back_up(lab, &source)?;
+    let (_, before) = drill::points(lab)?.remove(0);
+    recreate(&source, "orders", &[])?;
+    (0..2).try_for_each(|_| back_up(lab, &source))?;
+
+    prints(lab, "backup list --from URL", &["deleted and created again: orders"])?;
+    prints(lab, "backup prune --from URL --keep 0s", &["--delete-old-histories"])?;
+    let restore = format!("restore --from URL {} --yes", at(&restored));
+    lab.fails(&restore, "more than one history")?;
+    lab.succeeds(&format!("{restore} --at {before}"))?;
+    ensure_values(&restored, "orders", &["first", "second"])
+}
+
+fn warnings(lab: &Lab) -> Result<()> {
+    let [old, new] = mirrored(lab, &["orders"], &["first", "second"])?;
+    commit(&new, "indexer", 2)?;
+    commit(&old, "indexer", 1)?;
+    wait_for("the warning", || {
+        prints(lab, &command("status", &new), &["are further at the destination", "indexer"])
+    })?;
+    ensure_offset(&new, "indexer", 2)?;
+    prints(lab, &command("failover", &new), &["are moved backwards: indexer"])?;
+
+    lab.succeeds(&(command("update", &new) + " --topics orders,other"))?;
+    write_topic(&old, "_schemas", &[], &[])?;
+    write_topic(&old, "invoices", &[], &[])?;
+    let missing = ["the schemas are not mirrored"];
+    prints(
+        lab,
+        &format!("mirror create second {} --source {} --topics invoices", at(&new), old.bootstrap()),
+        &missing,
+    )?;
+    wait_for("the warning", || prints(lab, &command("status", &new), &missing))
+}
