@@ -148,7 +148,7 @@ fn deletions(lab: &Lab) -> Result<()> {
     let end = Log::bounds(&source, TRANSFERS, 0)?.end;
     log::leader(&source, TRANSFERS, 0)?.delete_records(TRANSFERS, end)?;
     recreate(&source, COPIES, &["new"])?;
-    drill::wait_for_point(lab, &mut backup)?;
+    let after = drill::wait_for_point(lab, &mut backup)?;
     backup.stop()?;
 
     let nodes = lab.cluster("restored", Software::Ottla, 1)?;
@@ -162,6 +162,7 @@ fn deletions(lab: &Lab) -> Result<()> {
     check::nothing_lost(&original, &copy)?;
     drill::verify(&original, &nodes, &copy, &acknowledged)?;
 
+    let restore = format!("{restore} --at {after}");
     lab.fails(&format!("{restore} --topics {COPIES} --yes"), COPIES)?;
     let renames = format!("--rename {COPIES}=recreated --rename {TRANSFERS}=trimmed");
     lab.succeeds(&format!("{restore} --topics {COPIES},{TRANSFERS} {renames} --yes"))?;
