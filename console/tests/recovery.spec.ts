@@ -48,7 +48,9 @@ test('an overdue point is marked, and problems are shown as text', async ({ page
   const failures = [{ topic: 'orders', problem: MARKUP }];
   const json = {
     backups: [{ ...late, gaps: 2, failed_topics: 0, warnings: [] }],
-    mirrors: [{ ...late, source: MARKUP, state: 'failed', lag: 7, failed_topics: 1, failures, warnings: [`lacks ${MARKUP}`] }],
+    mirrors: [
+      { ...late, source: MARKUP, state: 'failed', lag: 7, failed_topics: 1, failures, warnings: [`lacks ${MARKUP}`] },
+    ],
     backups_error: null,
     mirrors_error: null,
   };

@@ -3370,6 +3370,8 @@ export interface components {
             gaps: number;
             /** @description Why there is no newer restore point. */
             problem: string | null;
+            /** @description What a restore would lack, such as the topics that the restore points go on without. */
+            warnings: string[];
         };
         /** @description The result of a change, or its preview. */
         ChangeOfAclChange: {
@@ -4228,6 +4230,8 @@ export interface components {
             failed_topics: number;
             /** @description The first of them. */
             failures: components["schemas"]["MirrorFailure"][];
+            /** @description What else a failover would lack or change, such as schemas and the offsets of groups. */
+            warnings: string[];
         };
         /** @description A node whose report is not available. */
         MissingNode: {

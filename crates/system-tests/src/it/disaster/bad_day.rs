@@ -44,6 +44,12 @@ fn has_topic(nodes: &Nodes, topic: &str) -> Result<bool> {
     Ok(nodes.view()?.partitions.keys().any(|(name, _)| name == topic))
 }
 
+/// Like [`drill::wait_for_mirror`], for a point that goes on without a topic for this reason.
+fn wait_for_point_without(lab: &Lab, destination: &Nodes, why: &str) -> Result<()> {
+    let line = command("status", destination) + " --wait 60";
+    (0..2).try_for_each(|_| wait_for("a point without the topic", || lab.fails(&line, why)))
+}
+
 fn back_up(lab: &Lab, nodes: &Nodes) -> Result<()> {
     lab.succeeds(&format!("backup run {} --to URL --once", at(nodes))).map(drop)
 }
@@ -63,10 +69,7 @@ fn offline_topic(lab: &Lab) -> Result<()> {
     source.kill(3)?;
     write(&source, "orders", &["meanwhile"])?;
     drill::wait_for_point(lab, &mut backup)?;
-    // The first point after the call may have begun before it.
-    (0..2).try_for_each(|_| {
-        lab.fails(&(command("status", &standby) + " --wait 60"), "scratch-0 has no leader")
-    })?;
+    wait_for_point_without(lab, &standby, "scratch-0 has no leader at the source")?;
     wait_for("the backup's report", || {
         prints(lab, &format!("status -b {}", source.bootstrap()), &["the topic scratch is only"])
     })?;
@@ -112,7 +115,7 @@ fn offline_copy(lab: &Lab) -> Result<()> {
 
     standby.kill(3)?;
     write(&source, "orders", &["second"])?;
-    drill::wait_for_mirror(lab, &standby)?;
+    wait_for_point_without(lab, &standby, "scratch-0 has no leader at the destination")?;
     drill::destroy(source)?;
     let failover = command("failover", &standby) + " --yes";
     prints(lab, &failover, &["scratch stays read-only"])?;
