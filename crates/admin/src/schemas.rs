@@ -9,11 +9,14 @@ use std::time::Duration;
 
 use ottla_client::{Cluster, Isolation, TopicPartition};
 use ottla_import::mirror::offsets::some_of;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::MetadataRequest;
 use ottla_records::{BatchIter, Decompressor};
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use crate::error::{check, only};
+use crate::links::by_name;
 use crate::mirrors::logs::{self, Log};
 use crate::{Admin, ConfigResourceType, Error, Result};
 
@@ -165,6 +168,24 @@ pub async fn find_topic(cluster: &Cluster) -> Result<Option<String>, Error> {
         }
     }
     Ok(None)
+}
+
+/// Returns why the schemas cannot be copied, if the principal may not describe this topic. It then cannot tell whether it exists.
+pub async fn denial(cluster: &Cluster, topic: &str) -> Option<String> {
+    let request =
+        MetadataRequest { topics: by_name([topic]), allow_auto_topic_creation: false, ..Default::default() };
+    let described = timeout(PROBE_TIMEOUT, cluster.any(&request)).await.ok()?.ok()?.topics;
+    let is_denied = described.iter().any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
+    is_denied
+        .then(|| format!("the principal may not describe {topic}, and needs READ and DESCRIBE_CONFIGS on it"))
+}
+
+/// Returns a warning for a cluster without the built-in registry, if another one may have a topic that the principal cannot see.
+pub async fn unknown_registry_warning(cluster: &Cluster, topic: &str) -> Option<String> {
+    Some(format!(
+        "if the source has a schema registry, its schemas are not copied: {}",
+        denial(cluster, topic).await?
+    ))
 }
 
 #[cfg(test)]

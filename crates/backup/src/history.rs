@@ -174,7 +174,9 @@ impl SavedPoint {
                 news.push(old.clone());
             }
         }
-        let has_survivor = last.topics.iter().any(|(name, topic)| has(name, &topic.id));
+        // A topic that cannot be read may be gone too.
+        let has_survivor =
+            last.topics.iter().any(|(name, topic)| has(name, &topic.id) && !self.left_out.contains_key(name));
         for (name, topic) in &last.topics {
             let ending = match self.topics.get(name) {
                 Some(new) if new.id == topic.id && self.is_truncated(last, name) => Ending::Truncated,

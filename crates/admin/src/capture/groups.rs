@@ -35,18 +35,28 @@ pub(super) async fn exist(brokers: &mut Brokers) -> Attempt<bool> {
     Ok(lists.iter().any(|groups| !groups.is_empty()))
 }
 
+/// The offsets that the coordinators have.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) offsets: GroupOffsets,
+    /// The groups that are listed, but that the principal may not describe.
+    pub(super) denied: BTreeSet<String>,
+}
+
 /// Returns all offsets in `topics`. Fails if a transaction is committing one of them.
-pub(super) async fn offsets(brokers: &mut Brokers, topics: &BTreeSet<&str>) -> Attempt<GroupOffsets> {
+pub(super) async fn offsets(brokers: &mut Brokers, topics: &BTreeSet<&str>) -> Attempt<Found> {
     let calls: Vec<_> = brokers.links().map(|link| offsets_on(link, topics)).collect();
-    let mut all = GroupOffsets::new();
-    for offsets in join_all(calls).await {
-        all.extend(offsets?);
+    let mut all = Found::default();
+    for found in join_all(calls).await {
+        let found = found?;
+        all.offsets.extend(found.offsets);
+        all.denied.extend(found.denied);
     }
     Ok(all)
 }
 
-async fn offsets_on(link: &mut Link, topics: &BTreeSet<&str>) -> Attempt<GroupOffsets> {
-    let mut all = GroupOffsets::new();
+async fn offsets_on(link: &mut Link, topics: &BTreeSet<&str>) -> Attempt<Found> {
+    let mut all = Found::default();
     for ids in list(link).await?.chunks(GROUPS_PER_REQUEST) {
         let group = |id: &String| OffsetFetchRequestGroup {
             group_id: id.clone(),
@@ -59,6 +69,10 @@ async fn offsets_on(link: &mut Link, topics: &BTreeSet<&str>) -> Attempt<GroupOf
         let response = link.call(OFFSET_FETCH_VERSIONS, &request, TIMEOUT).await?;
         link.throttle(response.throttle_time_ms);
         for group in response.groups {
+            if error_code(group.error_code) == ErrorCode::GroupAuthorizationFailed {
+                all.denied.insert(group.group_id);
+                continue;
+            }
             let check = |code: i16| match error_code(code) {
                 ErrorCode::None | ErrorCode::GroupIdNotFound => Ok(()),
                 code => {
@@ -68,8 +82,12 @@ async fn offsets_on(link: &mut Link, topics: &BTreeSet<&str>) -> Attempt<GroupOf
             };
             check(group.error_code)?;
             for topic in group.topics.iter().filter(|topic| topics.contains(topic.name.as_str())) {
-                let offsets =
-                    all.entry(group.group_id.clone()).or_default().entry(topic.name.clone()).or_default();
+                let offsets = all
+                    .offsets
+                    .entry(group.group_id.clone())
+                    .or_default()
+                    .entry(topic.name.clone())
+                    .or_default();
                 for it in &topic.partitions {
                     check(it.error_code)?;
                     let metadata = it.metadata.clone().unwrap_or_default();

@@ -159,8 +159,9 @@ impl Surveyor {
         topics.extend(plan.partitions.iter().map(|it| &*it.id.topic));
         let brokers = &mut self.brokers;
         let (starts, stable) = (before.send(brokers).await?, first.send(brokers).await?);
-        let groups = groups::offsets(brokers, &topics).await?;
+        let groups::Found { offsets: groups, denied } = groups::offsets(brokers, &topics).await?;
         let high_watermarks = second.send(brokers).await?;
+        self.shared.update(|state| state.denied_groups = denied);
         before.read(brokers, &starts, &mut |index, offset| ends[index].before = offset)?;
         first.read(brokers, &stable, &mut |index, offset| ends[index].first = offset)?;
         second.read(brokers, &high_watermarks, &mut |index, offset| ends[index].second = offset)?;

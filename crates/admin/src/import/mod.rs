@@ -220,7 +220,8 @@ impl Destination {
         self.driver.next().await
     }
 
-    /// Returns the groups of the point that have members here. Their offsets cannot be set, so a release would wait for them.
+    /// Returns the groups of the point that have members here, or whose coordinator is offline. Their offsets cannot be set, so a
+    /// release would wait for them.
     pub async fn active_groups(&self, point: &Point) -> Result<Vec<String>> {
         let retries = Retries::new(RETRY_FOR);
         loop {

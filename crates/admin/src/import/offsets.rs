@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_client::{CallError, Cluster, Connection, CoordinatorKind};
 use ottla_import::importer::Failure;
+use ottla_import::tracker::OFFSETS_TOPIC;
 use ottla_import::{GroupOffset, GroupOffsets, Phase};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -114,12 +115,7 @@ impl Committer {
     ) -> BTreeMap<i32, Vec<Group<'a>>> {
         let mut by_broker: BTreeMap<i32, Vec<Group<'a>>> = BTreeMap::new();
         for groups in groups.chunks(KEYS_PER_REQUEST) {
-            let coordinator_keys = groups.iter().map(|(group, _)| (*group).clone()).collect();
-            let request = FindCoordinatorRequest {
-                key_type: CoordinatorKind::Group as i8,
-                coordinator_keys,
-                ..Default::default()
-            };
+            let request = find_coordinators(groups.iter().map(|(group, _)| (*group).clone()).collect());
             let response = async { self.brokers.preferred()?.call(4..=6, &request, TIMEOUT).await };
             let mut found = BTreeMap::new();
             match response.await {
@@ -287,13 +283,33 @@ pub(super) fn blocked_by(active: &[String]) -> Failure {
     ))
 }
 
-/// Returns those of `groups` whose offsets cannot be committed now.
+async fn without_coordinator(brokers: &mut Brokers, groups: &GroupOffsets) -> Attempt<Vec<String>> {
+    let mut offline = Vec::new();
+    for keys in groups.keys().cloned().collect::<Vec<_>>().chunks(KEYS_PER_REQUEST) {
+        let found =
+            brokers.preferred()?.call(4..=6, &find_coordinators(keys.to_vec()), TIMEOUT).await?.coordinators;
+        let is_offline = |code| error_code(code) == ErrorCode::CoordinatorNotAvailable;
+        offline.extend(found.into_iter().filter(|it| is_offline(it.error_code)).map(|it| it.key));
+    }
+    Ok(offline)
+}
+
+fn find_coordinators(coordinator_keys: Vec<String>) -> FindCoordinatorRequest {
+    FindCoordinatorRequest { key_type: CoordinatorKind::Group as i8, coordinator_keys, ..Default::default() }
+}
+
+/// Returns those of `groups` whose offsets cannot be committed now: they have members, or their coordinator is offline.
 pub(super) async fn active(cluster: &Cluster, groups: &GroupOffsets) -> Attempt<Vec<String>> {
     let (mut brokers, mut active) = (Brokers::new(cluster), Vec::new());
     if groups.is_empty() {
         return Ok(active);
     }
-    brokers.metadata().await?;
+    let topics = brokers.metadata().await?.topics;
+    let mut partitions =
+        topics.iter().filter(|it| it.name.as_deref() == Some(OFFSETS_TOPIC)).flat_map(|it| &it.partitions);
+    if partitions.any(|it| it.leader_id < 0) {
+        active.extend(without_coordinator(&mut brokers, groups).await?);
+    }
     let request = ListGroupsRequest::default();
     let calls: Vec<_> = brokers.links().map(|link| link.call(5..=5, &request, TIMEOUT)).collect();
     for response in join_all(calls).await {

@@ -37,7 +37,11 @@ pub(super) async fn all(admin: &Admin, topics: &TopicIndex) -> Result<Vec<Group>
 
 /// Like [`all`], without the groups that the principal may not describe.
 pub(super) async fn authorized(admin: &Admin) -> Result<Vec<Group>> {
-    let groups = each(admin, &admin.topic_index().await?).await?.into_iter();
+    authorized_in(admin, &admin.topic_index().await?).await
+}
+
+pub(super) async fn authorized_in(admin: &Admin, topics: &TopicIndex) -> Result<Vec<Group>> {
+    let groups = each(admin, topics).await?.into_iter();
     groups.filter(|it| !it.as_ref().is_err_and(|why| why.is(ErrorCode::GroupAuthorizationFailed))).collect()
 }
 

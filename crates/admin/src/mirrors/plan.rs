@@ -36,14 +36,14 @@ pub struct FailoverPlan {
     pub topics: Vec<ReleasedTopic>,
     /// The source's topics that have no copy, and so are not released.
     pub missing: Vec<String>,
-    /// The topics that the mirror stopped following before the point, with the time of their own last point. Later transactions
-    /// lack their records in these topics.
+    /// The topics that the mirror stopped following before the point, with the time of their own last point, or 0 if they
+    /// are in none. Later transactions lack their records in these topics.
     pub outdated: BTreeMap<String, i64>,
     /// Up to 50 topics that a failback has deleted, and that are not copied again yet. Only its saved files have all their records.
     pub incomplete: Vec<String>,
     /// The number of groups whose offsets are set.
     pub groups: usize,
-    /// The groups that have members at the destination, so that their offsets cannot be set.
+    /// The groups that have members at the destination, or no coordinator, so that their offsets cannot be set.
     pub active_groups: Vec<String>,
     /// The destination's own groups that have consumed removed records. Their offsets are lowered.
     pub local_groups: Vec<String>,

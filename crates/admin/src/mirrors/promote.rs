@@ -158,9 +158,9 @@ impl Source {
                 Err(error) => Err(error),
             };
         };
-        let topics = importing.topics().await?;
-        for (name, topic) in names.iter().filter_map(|name| Some((name.clone(), topics.get(name)?))) {
-            match &topic.state {
+        let mut topics = importing.each_topic().await?;
+        for (name, topic) in names.iter().filter_map(|name| topics.remove_entry(name)) {
+            match &topic?.state {
                 None => _ = fence.open.insert(name),
                 Some(state) if state.phase == Phase::Frozen && state.owner == self.owner => {
                     _ = fence.fenced.insert(name)
@@ -380,7 +380,7 @@ impl Admin {
             let is_fenced = self.fence(mirror, source, &index, &names, progress).await?;
             let began = Instant::now();
             let stable = logs::ends(cluster, partitions(&index, &names), Isolation::ReadCommitted).await?;
-            let groups = groups::all(&source.admin, &index).await?;
+            let groups = groups::authorized_in(&source.admin, &index).await?;
             let status = mirror
                 .wait_for_point(until.saturating_duration_since(began).max(QUIET_TIME), progress)
                 .await?;

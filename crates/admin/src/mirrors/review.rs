@@ -35,7 +35,12 @@ impl SchemaReview {
         destination: &Cluster,
         is_selected: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Option<String>> {
-        let Some(original) = schemas::find_topic(source).await? else { return Ok(None) };
+        let Some(original) = schemas::find_topic(source).await? else {
+            let Some(topic) = schemas::configured_topic(source).await else { return Ok(None) };
+            return Ok(schemas::denial(source, &topic)
+                .await
+                .map(|why| format!("the schemas are not mirrored, because {why}")));
+        };
         let own = schemas::configured_topic(destination).await.unwrap_or(original.clone());
         let local = Destination::connect(destination).await?.each_topic().await?.remove(&own).transpose()?;
         // A read-only topic may be another mirror's.
@@ -111,6 +116,9 @@ async fn permission_warnings(source: &Cluster, filter: &TopicFilter) -> Result<V
         coordinators.into_iter().find(|it| is_denied(it, &[Operation::Read])).and_then(|it| it.name)
     {
         warnings.push(without_coordinators(&format!("the principal may not read {name}")));
+    }
+    if schemas::configured_topic(source).await.is_none() {
+        warnings.extend(schemas::unknown_registry_warning(source, schemas::DEFAULT_TOPIC).await);
     }
     Ok(warnings)
 }

@@ -118,13 +118,7 @@ pub async fn run(
     let verb = if writer.origin == Origin::Run(0) { "beginning" } else { "continuing" };
     monitor.log(&format!("{verb} the backup of cluster {cluster_id} in {}", objects.location()));
     let mut options = options.clone();
-    if options.schemas_topic == schemas::DEFAULT_TOPIC
-        && let Ok(Ok(Some(topic))) = timeout(SEARCH_TIMEOUT, schemas::find_topic(cluster)).await
-        && topic != options.schemas_topic
-    {
-        monitor.log(&format!("the cluster's schemas are in the topic {topic}"));
-        options.schemas_topic = topic;
-    }
+    let schemas_denial = find_schemas(cluster, &mut options.schemas_topic, monitor).await;
     let mut capture = CaptureOptions::new(options.filter()?);
     let last = &writer.state.point;
     if let Some(head) = &last.head {
@@ -133,7 +127,7 @@ pub async fn run(
         // A single run must wait for every topic, because there is no later point.
         capture.established = (!options.once).then(|| current.cloned().collect());
     }
-    let source = ClusterSource::start(cluster, capture, monitor);
+    let source = ClusterSource::start(cluster, capture, schemas_denial, monitor);
     let result = copy(writer, source, &options, monitor, stop).await;
     if result.is_ok() {
         source::report(&Admin::new(cluster), monitor).await;
@@ -214,6 +208,27 @@ impl Pipeline {
             }
         }
     }
+}
+
+/// Replaces the default `topic` with the cluster's. Returns the built-in registry's topic with the reason, if it cannot be seen.
+async fn find_schemas(cluster: &Cluster, topic: &mut String, monitor: &Monitor) -> Option<(String, String)> {
+    let configured = timeout(SEARCH_TIMEOUT, schemas::configured_topic(cluster)).await.ok().flatten();
+    if *topic == schemas::DEFAULT_TOPIC
+        && let Ok(Ok(found)) = timeout(SEARCH_TIMEOUT, schemas::find_topic(cluster)).await
+        && let Some(found) = found.or(configured.clone()).filter(|found| found != topic)
+    {
+        monitor.log(&format!("the cluster's schemas are in the topic {found}"));
+        *topic = found;
+    }
+    if configured.as_ref() == Some(topic) {
+        return Some((
+            topic.clone(),
+            format!("it has the schemas, but {}", schemas::denial(cluster, topic).await?),
+        ));
+    } else if let Some(warning) = schemas::unknown_registry_warning(cluster, topic).await {
+        monitor.log(&warning);
+    }
+    None
 }
 
 pub(crate) async fn copy(

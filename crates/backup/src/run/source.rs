@@ -40,11 +40,18 @@ pub(crate) struct ClusterSource {
     access: watch::Receiver<Option<Access>>,
     /// It is taken to report hidden coordinators once.
     monitor: Option<Arc<Monitor>>,
+    /// The registry's topic and the reason, if the principal cannot see it. The capture then does not know that it is missing.
+    schemas_denial: Option<(String, String)>,
     _tasks: [Task<()>; 2],
 }
 
 impl ClusterSource {
-    pub(crate) fn start(cluster: &Cluster, options: CaptureOptions, monitor: &Arc<Monitor>) -> Self {
+    pub(crate) fn start(
+        cluster: &Cluster,
+        options: CaptureOptions,
+        schemas_denial: Option<(String, String)>,
+        monitor: &Arc<Monitor>,
+    ) -> Self {
         let (sender, access) = watch::channel(None);
         let tasks = [
             Task::spawn(poll_access(Admin::new(cluster), sender, monitor.clone())),
@@ -54,6 +61,7 @@ impl ClusterSource {
             capture: Capture::start(cluster, options),
             access,
             monitor: Some(monitor.clone()),
+            schemas_denial,
             _tasks: tasks,
         }
     }
@@ -62,7 +70,13 @@ impl ClusterSource {
 impl Source for ClusterSource {
     async fn next(&mut self) -> Result<CaptureEvent> {
         _ = self.access.wait_for(Option::is_some).await;
-        let event = self.capture.next().await.map_err(Error::cluster("read the cluster"))?;
+        let mut event = self.capture.next().await.map_err(Error::cluster("read the cluster"))?;
+        if let CaptureEvent::Point(point) = &mut event {
+            self.schemas_denial.take_if(|(topic, _)| point.topics.contains_key(topic));
+            if let Some((topic, why)) = self.schemas_denial.clone() {
+                point.left_out.entry(topic).or_insert(why);
+            }
+        }
         if matches!(event, CaptureEvent::Point(_))
             && let Some(why) = self.capture.hidden_coordinators()
             && let Some(monitor) = self.monitor.take()

@@ -138,6 +138,8 @@ pub(super) struct State {
     hiding: Hiding,
     /// Why the coordinators' topics are not read.
     hidden: Option<String>,
+    /// The groups whose offsets the last survey without those topics could not read.
+    pub(super) denied_groups: BTreeSet<String>,
     tracker: Tracker,
     /// The partitions of a point that have no seek, or whose leader has not validated the position. They prevent surveys.
     unready: BTreeSet<PartitionId>,
@@ -172,6 +174,7 @@ impl State {
             coordinator_offline_at: None,
             hiding: Hiding::default(),
             hidden: None,
+            denied_groups: BTreeSet::new(),
             tracker: Tracker::new(options.next_producer_id),
             unready: BTreeSet::new(),
             generation: 0,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_base::uuid_text;
+use ottla_import::mirror::offsets::some_of;
 use ottla_import::tracker::{Coordinators, Ends, OFFSETS_TOPIC, Obstacle, Survey, TRANSACTIONS_TOPIC};
 use ottla_import::{GroupOffsets, PartitionId};
 use tokio::time::Instant;
@@ -105,7 +106,14 @@ impl State {
     }
 
     pub(in crate::capture) fn hidden(&self) -> Option<String> {
-        self.hidden.clone()
+        let why = self.hidden.clone()?;
+        Some(match self.denied_groups.is_empty() {
+            true => why,
+            false => format!(
+                "{why}, and the principal may not describe the groups {}",
+                some_of(&self.denied_groups)
+            ),
+        })
     }
 
     /// Returns the time by which the next point is late.

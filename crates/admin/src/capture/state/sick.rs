@@ -52,6 +52,9 @@ impl State {
     pub(in crate::capture) fn fail_topic(&mut self, topic: &str, failure: &Failure) {
         if is_coordinators(topic) {
             return self.fail(failure);
+        } else if !self.topics.contains_key(topic) {
+            // The topic was deleted while the request was in flight.
+            return;
         }
         if self.note_sickness(topic, failure.to_string()).since.elapsed() >= patience(failure) {
             self.leave_out(topic, failure);

@@ -281,3 +281,13 @@ async fn there_is_no_point_while_every_topic_is_left_out() {
     assert_eq!(next_point(&mut state), None);
     assert!(state.obstacle().unwrap().contains("it may not be read"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_point_does_not_wait_for_the_recovery_of_a_deleted_topic() {
+    let mut state = sought(None);
+    let failure = Failure::Retriable("UNKNOWN_TOPIC_ID".to_owned());
+    state.fail_topic("t", &failure);
+    state.set_topics(&BTreeMap::new(), Some(BTreeMap::new()));
+    state.fail_topic("t", &failure);
+    assert_eq!(next_point(&mut state), Some((Vec::new(), Vec::new())));
+}

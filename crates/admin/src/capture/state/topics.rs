@@ -71,6 +71,7 @@ impl State {
                 self.unready.remove(&id);
             }
             self.topics.remove(&name);
+            self.sick.remove(&*name);
         }
         for (name, layout) in layouts {
             if self.topics.get(name.as_str()).is_none_or(|it| it.partitions.len() < layout.leaders.len()) {

@@ -102,7 +102,7 @@ struct Cutter<'a> {
     name: &'a str,
     /// The topic's part of the last point.
     recorded: Option<&'a TopicPoint>,
-    /// Whether it is in no point, and may have records that are older than the mirror. They must not be removed as new ones.
+    /// Whether it is in no point, and may have records that are older than the point. They must not be removed as new ones.
     is_unknown: bool,
     latest: bool,
 }
@@ -153,6 +153,13 @@ impl Cutter<'_> {
     }
 }
 
+/// Returns whether the points have gone on without a topic that the source still has.
+fn is_outdated(status: &Status, name: &str, is_in_a_point: bool) -> bool {
+    let Some(topic) = status.topics.get(name) else { return false };
+    let has_original = !topic.problem.as_ref().is_some_and(|it| it.starts_with(DELETED));
+    has_original && (is_in_a_point || topic.problem.is_some()) && Some(topic.current_at_ms) < status.point_ms
+}
+
 fn unlisted(name: &str) -> Refusal {
     Refusal(format!("a broker does not list all partitions of {name} yet\n    next: try again"))
 }
@@ -185,7 +192,8 @@ impl ReleasePlan {
             let own = recorded.filter(|it| it.copies.get(name) == Some(&id));
             let recorded = own.and_then(|it| it.point.topics.get(name));
             let is_truncating = copy.state.as_ref().is_some_and(|state| state.phase == Phase::Truncating);
-            let is_unknown = recorded.is_none() && (is_truncating || status.may_predate(&id));
+            let is_unknown = recorded.is_none()
+                && (is_truncating || status.may_predate(&id) || is_outdated(status, name, false));
             plan.add_topic(status, copy, &Cutter { name, recorded, is_unknown, latest }, reports)?;
         }
         if let Some(recorded) = recorded {
@@ -224,10 +232,8 @@ impl ReleasePlan {
             let problem = topic.problem.as_deref();
             // If the source is lost, that remedy would delete the only copy.
             notes.extend(problem.map(|it| it.trim_end_matches(COPY_AGAIN).trim_end_matches("; ").to_owned()));
-            let has_original = !problem.is_some_and(|it| it.starts_with(DELETED));
-            let was_expected = cutter.recorded.is_some() || problem.is_some();
-            if has_original && was_expected && Some(topic.current_at_ms) < status.point_ms {
-                self.outdated.insert(name.to_owned(), topic.current_at_ms);
+            if is_outdated(status, name, cutter.recorded.is_some()) {
+                self.outdated.insert(name.to_owned(), cutter.recorded.map_or(0, |_| topic.current_at_ms));
             }
         }
         self.topics.push(ReleasedTopic {
@@ -299,7 +305,7 @@ pub fn check_groups(active: &[String], options: ReleaseOptions) -> Result<(), Re
         return Ok(());
     }
     Err(Refusal(format!(
-        "the offsets of groups that have members at the destination cannot be set: {}\n    next: stop their consumers, or \
+        "the offsets of groups that have members at the destination, or no coordinator, cannot be set: {}\n    next: stop their consumers, or \
          add --skip-active-groups to leave their offsets as they are",
         active.join(", ")
     )))

@@ -73,6 +73,14 @@ fn only_what_is_newer_than_the_point_is_released_empty() {
 }
 
 #[test]
+fn a_topic_that_was_sick_for_every_point_keeps_what_was_copied() {
+    let mut case = Case::new();
+    case.status.topics.entry("new".to_owned()).or_default().problem = Some("new-1 has no leader".to_owned());
+    let plan = case.plan(false).unwrap();
+    assert_eq!((ends(&plan), plan.outdated), (vec![10, 10, 7, 0], [("new".to_owned(), 0)].into()));
+}
+
+#[test]
 fn latest_keeps_the_committed_records_and_is_the_only_way_without_a_point() {
     let mut case = Case::new();
     let plan = case.plan(true).unwrap();

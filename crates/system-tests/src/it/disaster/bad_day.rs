@@ -1,6 +1,9 @@
 //! Backups and mirrors beside sick topics, and the tasks that concern only some topics.
 
+use std::fs;
+
 use anyhow::{Result, ensure};
+use serde_json::{Value, json};
 
 use super::accidents::recreate;
 use super::groups::{commit, ensure_offset};
@@ -17,13 +20,20 @@ use crate::tally::Tally;
 /// Runs the group `disaster-bad-day`.
 pub fn run(tally: &mut Tally, _: System) {
     type Test = fn(&Lab) -> Result<()>;
-    let tests: [(&str, &str, Test); 7] = [
+    let tests: [(&str, &str, Test); 10] = [
         ("source", "a backup and a mirror go on without an offline topic, until it returns", offline_topic),
         ("copy", "a failover leaves an offline copy to a later failover", offline_copy),
         ("some", "a mirror's topics change in place, and move one at a time", one_at_a_time),
         ("restore", "a restore of some topics changes no other ACL and no quota", partial_restore),
         ("offsets", "a restore of offsets alone changes only the chosen groups", offsets_only),
         ("history", "a recreated topic makes the operator choose, and survives a prune", new_history),
+        ("wiped", "a running backup keeps the history of a cluster that is formatted again", wiped_source),
+        ("denied", "a backup and a mirror name a group and schemas that they may not read", denied),
+        (
+            "coordinator",
+            "a failover goes on without the groups of an offline coordinator on request",
+            offline_coordinator,
+        ),
         ("warnings", "a mirror names the schemas and groups that a failover would lack", warnings),
     ];
     for (dir, name, test) in tests {
@@ -48,6 +58,20 @@ fn has_topic(nodes: &Nodes, topic: &str) -> Result<bool> {
 fn wait_for_point_without(lab: &Lab, destination: &Nodes, why: &str) -> Result<()> {
     let line = command("status", destination) + " --wait 60";
     (0..2).try_for_each(|_| wait_for("a point without the topic", || lab.fails(&line, why)))
+}
+
+/// Moves partition 0 of each topic to these brokers.
+fn reassign(lab: &Lab, nodes: &Nodes, moves: &[(&str, &[i32])]) -> Result<()> {
+    let partitions: Vec<Value> = moves
+        .iter()
+        .map(|(topic, replicas)| json!({ "topic": topic, "partition": 0, "replicas": replicas }))
+        .collect();
+    fs::write(lab.dir.join("plan.json"), json!({ "version": 1, "partitions": partitions }).to_string())?;
+    let tool = format!("kafka-reassign-partitions {} --reassignment-json-file plan.json", at(nodes));
+    lab.succeeds(&format!("{tool} --execute"))?;
+    until("the reassignment", TIMEOUT, || {
+        Ok(lab.succeeds(&format!("{tool} --verify"))?.matches("is completed").count() == moves.len())
+    })
 }
 
 fn back_up(lab: &Lab, nodes: &Nodes) -> Result<()> {
@@ -104,17 +128,10 @@ fn offline_copy(lab: &Lab) -> Result<()> {
     }
     drill::create_mirror(lab, &source, &standby)?;
     drill::wait_for_mirror(lab, &standby)?;
-    let plan = r#"{"partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]},
-        {"topic": "scratch", "partition": 0, "replicas": [3]}], "version": 1}"#;
-    std::fs::write(lab.dir.join("plan.json"), plan)?;
-    let reassign = format!("kafka-reassign-partitions {} --reassignment-json-file plan.json", at(&standby));
-    lab.succeeds(&format!("{reassign} --execute"))?;
-    until("the reassignment", TIMEOUT, || {
-        Ok(lab.succeeds(&format!("{reassign} --verify"))?.matches("is completed").count() == 2)
-    })?;
+    reassign(lab, &standby, &[("orders", &[1, 2]), ("scratch", &[3])])?;
 
     standby.kill(3)?;
-    write(&source, "orders", &["second"])?;
+    ["orders", "scratch"].iter().try_for_each(|topic| write(&source, topic, &["second"]))?;
     wait_for_point_without(lab, &standby, "scratch-0 has no leader at the destination")?;
     drill::destroy(source)?;
     let failover = command("failover", &standby) + " --yes";
@@ -123,9 +140,9 @@ fn offline_copy(lab: &Lab) -> Result<()> {
 
     drill::heal(&mut standby)?;
     drill::ensure_read_only(&standby, "scratch")?;
-    lab.succeeds(&failover)?;
-    write(&standby, "scratch", &["second"])?;
-    ensure_values(&standby, "scratch", &["first", "second"])?;
+    lab.succeeds(&format!("{failover} --allow-outdated-topics"))?;
+    write(&standby, "scratch", &["third"])?;
+    ensure_values(&standby, "scratch", &["first", "third"])?;
     ensure_values(&standby, "orders", &["first", "second", "third"])
 }
 
@@ -242,6 +259,71 @@ fn new_history(lab: &Lab) -> Result<()> {
     lab.fails(&restore, "more than one history")?;
     lab.succeeds(&format!("{restore} --at {before}"))?;
     ensure_values(&restored, "orders", &["first", "second"])
+}
+
+fn wiped_source(lab: &Lab) -> Result<()> {
+    let mut source = lab.cluster("source", Software::Ottla, 1)?;
+    write_topic(&source, "orders", &[], &["first"])?;
+    let mut backup = drill::start_backup(lab, &source)?;
+    drill::wait_for_point(lab, &mut backup)?;
+    source.kill(1)?;
+    let cluster_id =
+        lab.json("backup list --from URL")?["cluster_id"].as_str().unwrap_or_default().to_owned();
+    fs::remove_dir_all(source.node(1).data())?;
+    source.format_as(1, &cluster_id, &[])?;
+    source.start_and_wait()?;
+    write_topic(&source, "other", &[], &["new"])?;
+    (0..2).try_for_each(|_| drill::wait_for_point(lab, &mut backup).map(drop))?;
+
+    prints(lab, "backup prune --from URL --keep 0s", &["--delete-old-histories"])?;
+    lab.fails(&format!("restore --from URL {} --yes", at(&source)), "lost all of its topics at once: orders")
+}
+
+fn denied(lab: &Lab) -> Result<()> {
+    let settings = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+        ("ottla.schema.registry.listener", "127.0.0.1:0"),
+        ("ottla.schema.registry.security.listener.name", "PLAINTEXT"),
+    ];
+    let mut source = lab.format("source", Software::Ottla, 1, &settings)?;
+    source.start_and_wait()?;
+    let standby = lab.cluster("standby", Software::Ottla, 1)?;
+    write_topic(&source, "orders", &[], &["first"])?;
+    ["mine", "theirs"].iter().try_for_each(|group| commit(&source, group, 1))?;
+    let resources = "--group theirs --topic __consumer_offsets --topic _schemas";
+    lab.succeeds(&format!(
+        "kafka-acls {} --add --allow-principal User:other --operation Read {resources}",
+        at(&source)
+    ))?;
+
+    let lacking = ["may not describe the groups theirs", "may not describe _schemas"];
+    prints(lab, &format!("backup run {} --to URL --once", at(&source)), &lacking)?;
+    prints(lab, &format!("restore --from URL {}", at(&standby)), &lacking)?;
+    drill::create_mirror(lab, &source, &standby)?;
+    drill::wait_for_mirror(lab, &standby)?;
+    wait_for("the warnings", || prints(lab, &command("status", &standby), &lacking))?;
+    lab.succeeds(&(command("promote", &standby) + " --yes"))?;
+    ensure_offset(&standby, "mine", 1)
+}
+
+fn offline_coordinator(lab: &Lab) -> Result<()> {
+    let source = lab.cluster("source", Software::Ottla, 1)?;
+    let mut standby = lab.format("standby", Software::Ottla, 3, &[("offsets.topic.num.partitions", "1")])?;
+    standby.start_and_wait()?;
+    write_topic(&source, "orders", &[], &["first"])?;
+    commit(&source, "billing", 1)?;
+    drill::create_mirror(lab, &source, &standby)?;
+    wait_for("the mirrored offset", || ensure_offset(&standby, "billing", 1))?;
+    reassign(lab, &standby, &[("orders", &[1, 2]), ("__consumer_offsets", &[3])])?;
+    standby.kill(3)?;
+    drill::destroy(source)?;
+
+    let failover = command("failover", &standby);
+    wait_for("the plan to name the group", || prints(lab, &failover, &["prevent the failover: billing"]))?;
+    lab.fails(&format!("{failover} --yes"), "--skip-active-groups")?;
+    lab.succeeds(&format!("{failover} --skip-active-groups --yes"))?;
+    write(&standby, "orders", &["second"])
 }
 
 fn warnings(lab: &Lab) -> Result<()> {

@@ -117,11 +117,11 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
         out.extend(topic.notes.iter().map(|note| format!("{}: {note}\n", topic.name)));
     }
     for (name, at_ms) in &plan.outdated {
-        let _ = writeln!(
-            out,
-            "{name}: its own last point was {}, so later transactions and pipelines lack what they wrote to it",
-            age(Some(*at_ms))
-        );
+        let cause = match at_ms {
+            0 => "no point has it, so".to_owned(),
+            _ => format!("its own last point was {}, so later", age(Some(*at_ms))),
+        };
+        let _ = writeln!(out, "{name}: {cause} transactions and pipelines lack what they wrote to it");
     }
     if !plan.incomplete.is_empty() {
         let _ = writeln!(out, "{}", incomplete(&plan.incomplete));
@@ -148,7 +148,11 @@ pub(super) fn failover(plan: &FailoverPlan, options: ReleaseOptions) -> String {
     }
     if !plan.active_groups.is_empty() {
         let effect = if options.skip_active_groups { "keep their offsets" } else { "prevent the failover" };
-        let _ = writeln!(out, "these groups have members here, and {effect}: {}", names(&plan.active_groups));
+        let _ = writeln!(
+            out,
+            "these groups have members here or no coordinator, and {effect}: {}",
+            names(&plan.active_groups)
+        );
     }
     out + &side_effects(plan)
 }
