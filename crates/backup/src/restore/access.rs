@@ -76,7 +76,10 @@ impl Restore {
                     "the backup could not read the ACLs at this point; choose another with --at, or remove --acls",
                 ));
             }
-            None => return Ok(left_out.push("the ACLs, which the backup could not read".to_owned())),
+            None => {
+                left_out.push("the ACLs, which the backup could not read".to_owned());
+                return Ok(());
+            }
             Some(saved) if saved.is_empty() => return Ok(()),
             Some(saved) => saved,
         };

@@ -198,3 +198,14 @@ impl State {
         self.established = Some(point.topics.keys().cloned().collect());
     }
 }
+
+#[cfg(test)]
+impl State {
+    /// Pretends that so many seconds have passed since the failures.
+    pub(super) fn age_sicknesses(&mut self, seconds: u64) {
+        for sickness in self.sick.values_mut() {
+            sickness.since -= Duration::from_secs(seconds);
+            sickness.failed_at = sickness.failed_at.map(|at| at - Duration::from_secs(seconds));
+        }
+    }
+}

@@ -245,8 +245,8 @@ fn next_point(state: &mut State) -> Option<(Vec<String>, Vec<String>)> {
     })
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_topic_without_a_leader_is_left_out_after_a_while_and_joins_again() {
+#[test]
+fn a_topic_without_a_leader_is_left_out_after_a_while_and_joins_again() {
     let mut state = State::new(&CaptureOptions::new(TopicFilter::default()));
     let layouts = with_sick(-1, 5);
     let topics = layouts.iter().map(|(name, it)| (name.clone(), SourceTopic::new(it.id, 1, 1, [].into())));
@@ -257,24 +257,23 @@ async fn a_topic_without_a_leader_is_left_out_after_a_while_and_joins_again() {
     state.seek(&sick, None);
     fetch(&mut state, None, 0, 0);
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-    let wait = |seconds| tokio::time::advance(std::time::Duration::from_secs(seconds));
 
     assert_eq!(next_point(&mut state), None);
-    wait(11).await;
+    state.age_sicknesses(5);
     assert_eq!(next_point(&mut state), None, "an election may take this long");
-    wait(1).await;
+    state.age_sicknesses(7);
     assert_eq!(next_point(&mut state), Some((names(&["t"]), names(&["sick"]))));
 
     state.set_leaders(&with_sick(1, 6));
-    wait(5).await;
+    state.age_sicknesses(5);
     assert_eq!(next_point(&mut state), Some((names(&["t"]), names(&["sick"]))), "it has not caught up");
     let info = FetchInfo { sent_ms: 0, bytes: 0, has_space: false };
     state.handle_fetched(&sick, &response(None, 0), info, &mut false);
     assert_eq!(next_point(&mut state), Some((names(&["sick", "t"]), names(&[]))));
 }
 
-#[tokio::test(start_paused = true)]
-async fn there_is_no_point_while_every_topic_is_left_out() {
+#[test]
+fn there_is_no_point_while_every_topic_is_left_out() {
     let mut state = sought(None);
     fetch(&mut state, None, 0, 0);
     state.leave_out("t", &Failure::Retriable("it may not be read".to_owned()));
@@ -282,8 +281,8 @@ async fn there_is_no_point_while_every_topic_is_left_out() {
     assert!(state.obstacle().unwrap().contains("it may not be read"));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_point_does_not_wait_for_the_recovery_of_a_deleted_topic() {
+#[test]
+fn a_point_does_not_wait_for_the_recovery_of_a_deleted_topic() {
     let mut state = sought(None);
     let failure = Failure::Retriable("UNKNOWN_TOPIC_ID".to_owned());
     state.fail_topic("t", &failure);

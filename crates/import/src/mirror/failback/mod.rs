@@ -27,6 +27,7 @@ pub use recopy::Cleanup;
 const STEP_TIMEOUT_MS: i64 = 60_000;
 
 /// One run of a failback. Call [`Failback::check`], [`Failback::freeze`] and [`Failback::hand_over`] in this order.
+// Exhaustive: only `ottla-admin` and the simulator use this hidden module.
 pub struct Failback {
     /// The owner in the import states of the mirror's topics.
     pub owner: String,

@@ -209,11 +209,8 @@ mod tests {
     fn only_a_compacted_primary_explains_another_size() {
         assert!(is_copied(0, 0, 7, |it| it.is_resized = true));
         assert!(!is_copied(0, 0, 7, |it| (it.is_resized, it.primary) = (true, COMPACTED)));
-        let [behind, small, whole] = [None, Some(60), Some(90)].map(|bytes| {
-            let mut report = Report::default();
-            report.measured_bytes = bytes;
-            report
-        });
+        let [behind, small, whole] =
+            [None, Some(60), Some(90)].map(|measured_bytes| Report { measured_bytes, ..Report::default() });
         assert!(differs_in_size(&[whole, small], &whole) && differs_in_size(&[whole], &small));
         assert!(!differs_in_size(&[whole, behind], &whole));
     }
