@@ -61,6 +61,18 @@ impl Schema {
         reprint(&self.text, false)
     }
 
+    pub(super) fn check_strict(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    pub(super) fn identity(&self) -> String {
+        self.normalized()
+    }
+
+    pub(super) fn may_be_stored_as(&self, _stored: &Schema, _normalizes: bool) -> bool {
+        false
+    }
+
     pub(super) fn normalized(&self) -> String {
         reprint(&self.text, true)
     }

@@ -113,6 +113,22 @@ impl Schema {
         print::file(&self.file)
     }
 
+    pub(super) fn check_strict(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    pub(super) fn identity(&self) -> String {
+        self.normalized()
+    }
+
+    pub(super) fn may_be_stored_as(&self, _stored: &Schema, _normalizes: bool) -> bool {
+        false
+    }
+
+    pub(super) fn is_descriptor(&self) -> bool {
+        false
+    }
+
     pub(super) fn normalized(&self) -> String {
         print::file(&normalize::file(&self.file, &self.types).0)
     }

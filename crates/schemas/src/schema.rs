@@ -122,6 +122,16 @@ impl Schema {
         Ok(())
     }
 
+    /// Like [`Schema::check_new`], and also checks the rules of the format's specification that Confluent's registry does not
+    /// enforce, such as the characters of Protobuf names. Ottla's registry does not call it.
+    ///
+    /// # Errors
+    /// The schema breaks one of them.
+    pub fn check_strict(&self) -> Result<(), Error> {
+        self.check_new()?;
+        Ok(each_format!(&self.parsed, schema => schema.check_strict())?)
+    }
+
     /// The schema's language.
     pub fn format(&self) -> Format {
         match self.parsed {
@@ -139,6 +149,29 @@ impl Schema {
     /// Like [`Schema::canonical`], with everything sorted whose order has no meaning (`normalize=true`).
     pub fn normalized(&self) -> String {
         each_format!(&self.parsed, schema => schema.normalized())
+    }
+
+    /// A text that is equal for two schemas if they differ only in spelling, and in an order that has no meaning. An Avro
+    /// schema's has its references inlined. It is only for comparisons: it need not parse, and may change with a release.
+    pub fn identity(&self) -> String {
+        each_format!(&self.parsed, schema => schema.identity())
+    }
+
+    /// Returns whether Confluent's registry or Karapace may have stored this schema as `stored`. They drop or round some parts,
+    /// such as options and defaults, so the [identities](Schema::identity) may differ. Both schemas write the same bytes.
+    /// `normalizes` tells whether the client asks for `normalize=true`.
+    pub fn may_be_stored_as(&self, stored: &Schema, normalizes: bool) -> bool {
+        match (&self.parsed, &stored.parsed) {
+            (Parsed::Avro(sent), Parsed::Avro(stored)) => sent.may_be_stored_as(stored, normalizes),
+            (Parsed::Protobuf(sent), Parsed::Protobuf(stored)) => sent.may_be_stored_as(stored, normalizes),
+            (Parsed::Json(sent), Parsed::Json(stored)) => sent.may_be_stored_as(stored, normalizes),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the schema was given as a Protobuf descriptor, which does not keep the order and spelling of its text.
+    pub fn is_descriptor(&self) -> bool {
+        matches!(&self.parsed, Parsed::Protobuf(schema) if schema.is_descriptor())
     }
 
     /// An Avro schema with its references inlined (`format=resolved`); `None` for the other formats.

@@ -40,6 +40,18 @@ impl Schema {
         self.print(Style::Canonical)
     }
 
+    pub(crate) fn check_strict(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    pub(crate) fn identity(&self) -> String {
+        self.normalized()
+    }
+
+    pub(crate) fn may_be_stored_as(&self, _stored: &Schema, _normalizes: bool) -> bool {
+        false
+    }
+
     pub(crate) fn normalized(&self) -> String {
         self.print(Style::Normalized)
     }
