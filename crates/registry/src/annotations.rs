@@ -96,15 +96,30 @@ impl Annotations {
         }
     }
 
-    /// Whether a request with these annotations means a version that has `stored`.
-    pub(crate) fn selects(&self, stored: &Annotations) -> bool {
-        match stored.version() {
-            Some(version) if self.version().is_none() => {
-                let mut numbered = self.clone();
-                let properties = &mut numbered.metadata.get_or_insert_default().properties;
-                properties.insert(VERSION_PROPERTY.to_owned(), version.to_string());
-                numbered == *stored
-            }
+    /// Makes the metadata record the number of its version.
+    pub(crate) fn record_version(&mut self, version: i32) {
+        self.metadata
+            .get_or_insert_default()
+            .properties
+            .insert(VERSION_PROPERTY.to_owned(), version.to_string());
+    }
+
+    /// The names that no top-level field may have.
+    pub(crate) fn reserved_names(&self) -> BTreeSet<&str> {
+        let names = self.property("confluent:reserved").unwrap_or_default().split(',');
+        names.map(str::trim).filter(|name| !name.is_empty()).collect()
+    }
+
+    /// Whether a request with these annotations means the version `number`, which has `stored`.
+    pub(crate) fn selects(&self, stored: &Annotations, number: i32) -> bool {
+        let numbered = |annotations: &Annotations, version| {
+            let mut numbered = annotations.clone();
+            numbered.record_version(version);
+            numbered
+        };
+        match (self.version(), stored.version()) {
+            (None, Some(version)) => numbered(self, version) == *stored,
+            (Some(_), None) => *self == numbered(stored, number),
             _ => self == stored,
         }
     }

@@ -44,6 +44,8 @@ impl<'a> Batch<'a> {
         {
             self.records.push(Record::context(context));
         }
+        // From now on, a subject can select another context for `/schemas/ids/N?subject=`.
+        self.removes_schemas |= context != name::DEFAULT_CONTEXT && !self.state.has_other_contexts();
         self.subjects.insert(place.subject.to_string());
         self.records.push(Record::schema(place, id, content, false, None));
     }

@@ -15,6 +15,9 @@ use crate::name::{self, Place};
 pub(crate) const FORMATS: [(&str, Format); 3] =
     [("JSON", Format::Json), ("PROTOBUF", Format::Protobuf), ("AVRO", Format::Avro)];
 
+/// The number that stands for a subject's latest version. Some releases of Confluent's registry have stored it in references.
+pub(crate) const LATEST: i32 = -1;
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reference {
     pub(crate) name: String,

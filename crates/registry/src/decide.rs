@@ -11,11 +11,11 @@ mod view;
 use std::borrow::Cow;
 use std::cell::Cell;
 
-use ottla_schemas::Compatibility;
+use serde_json::json;
 
 use crate::authorizer::{Authorizer, Operation};
 use crate::batch::Batch;
-use crate::content::FORMATS;
+use crate::content::{FORMATS, LATEST};
 use crate::derived::Derived;
 use crate::name::Place;
 use crate::registry::Registry;
@@ -26,6 +26,9 @@ use crate::state::{Found, IMPORT, READ_WRITE, State, Stored};
 /// How many references one request may follow backwards to find a subject that the principal may read.
 const MAX_REFERRERS: usize = 200_000;
 
+/// The release of Confluent's registry whose API this one has. Tools compare it to learn what they may request.
+const API_RELEASE: &str = "8.3.1";
+
 /// The response of a request that succeeds, or of one that fails and writes nothing.
 type Outcome = Result<Response, Response>;
 
@@ -33,11 +36,12 @@ type Outcome = Result<Response, Response>;
 pub(crate) struct Call<'a> {
     state: &'a State,
     derived: &'a Derived,
-    default_level: Compatibility,
+    registry: &'a Registry,
     route: &'a Route,
     query: &'a Query,
     authorizer: &'a dyn Authorizer,
     referrers_left: Cell<usize>,
+    pub(crate) needs_barrier: Cell<bool>,
 }
 
 impl<'a> Call<'a> {
@@ -49,11 +53,12 @@ impl<'a> Call<'a> {
         Call {
             state: &registry.state,
             derived: &registry.derived,
-            default_level: registry.default_level,
+            registry,
             route: &request.route,
             query: &request.query,
             authorizer,
             referrers_left: Cell::new(MAX_REFERRERS),
+            needs_barrier: Cell::new(false),
         }
     }
 
@@ -62,6 +67,12 @@ impl<'a> Call<'a> {
         match self.route {
             Route::Root => Ok(Response::ok("{}")),
             Route::Types => Ok(Response::json(&FORMATS.map(|(name, _)| name))),
+            Route::ServerId => Ok(self.server_id()),
+            Route::ServerVersion => {
+                let build = concat!("ottla-", env!("CARGO_PKG_VERSION"));
+                Ok(Response::json(&json!({ "version": API_RELEASE, "commitId": build })))
+            }
+            Route::ServerDeployment => Ok(Response::json(&json!({ "attributes": [] }))),
             Route::Contexts => Ok(self.contexts()),
             Route::DeleteContext(context) => self.delete_context(context, batch),
             Route::Subjects => Ok(self.subjects()),
@@ -72,7 +83,9 @@ impl<'a> Call<'a> {
             Route::Versions(subject) => self.versions(&self.enter(Read, subject)?),
             Route::Version(subject, number, part) => self.version(subject, *number, *part),
             Route::ByMetadata(subject) => self.by_metadata(&self.enter(Read, subject)?),
-            Route::Lookup(subject, body) => self.lookup(&self.enter(Read, subject)?, body),
+            Route::Lookup(subject, body) => {
+                self.read_or_search(&self.enter(Read, subject)?, |subject| self.lookup(subject, body))
+            }
             Route::Register(subject, body) => self.register(&self.enter(Write, subject)?, body, batch),
             Route::Check(subject, body) => self.check(&self.enter(Read, subject)?, body),
             Route::CheckVersion(subject, number, body) => {
@@ -85,8 +98,24 @@ impl<'a> Call<'a> {
             Route::GetSetting(setting, scope) => self.get_setting(*setting, scope),
             Route::DeleteSetting(setting, scope) => self.delete_setting(*setting, scope, batch),
             Route::PutConfig(scope, body) => self.put_config(scope, body, batch),
-            Route::PutMode(scope, mode) => self.put_mode(scope, mode, batch),
+            Route::PutMode(scope, mode) => self.put_mode(scope, *mode, batch),
         }
+    }
+
+    fn server_id(&self) -> Response {
+        let Registry { cluster_id, group_id, .. } = self.registry;
+        let clusters = json!({ "kafka-cluster": cluster_id, "schema-registry-cluster": group_id });
+        Response::json(&json!({ "scope": { "path": [], "clusters": clusters } }))
+    }
+
+    /// Reads from a subject. If it has no version, the result is that of its first namesake in another context that has one.
+    /// Searching beside a subject that exists could give a producer an ID that means another schema under that subject.
+    fn read_or_search(&self, subject: &str, read: impl Fn(&str) -> Outcome) -> Outcome {
+        read(subject).or_else(|error| {
+            let is_unknown = self.state.versions(subject).next().is_none();
+            let others = self.state.namesakes(subject).filter(|other| is_unknown && self.may_read(other));
+            others.map(&read).find_map(Result::ok).ok_or(error)
+        })
     }
 
     /// Authorizes an operation on a subject, and on the one that it is an alias of. Returns the subject to use.
@@ -113,9 +142,9 @@ impl<'a> Call<'a> {
         self.authorizer.allows(Operation::Read, None)
     }
 
-    fn may_read_id(&self, stored: Stored<'_>) -> bool {
+    fn may_read_id(&self, stored: Stored<'_>, named: &str) -> bool {
         // A schema can be in thousands of subjects, and clients name the one that they use.
-        let (uses, named) = (&stored.entry.uses, &*self.query.subject);
+        let uses = &stored.entry.uses;
         self.may_read_all_ids()
             || (uses.len() > 1 && uses.range(Place::range(named)).next().is_some() && self.may_read(named))
             || uses.iter().any(|place| self.may_read(&place.subject))
@@ -127,7 +156,9 @@ impl<'a> Call<'a> {
         let mut seen = foldhash::HashSet::default();
         let mut next = vec![place];
         while let Some(place) = next.pop() {
-            for referrer in self.state.referrers(place) {
+            let is_latest = self.state.latest(&place.subject).is_some_and(|it| it.number == place.version);
+            let of_latest = is_latest.then(|| self.state.referrers(&Place::new(&place.subject, LATEST)));
+            for referrer in self.state.referrers(place).chain(of_latest.into_iter().flatten()) {
                 let Some(left) = self.referrers_left.get().checked_sub(1) else { return false };
                 self.referrers_left.set(left);
                 if seen.insert(referrer) {

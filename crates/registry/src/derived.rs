@@ -31,9 +31,7 @@ pub(crate) fn digest(text: &str) -> Digest {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Prints {
     pub(crate) canonical: Digest,
-    pub(crate) normalized: Digest,
-    /// Only for an Avro schema with references.
-    pub(crate) resolved: Option<Digest>,
+    pub(crate) identity: Digest,
     /// Whether the registry that stored the text may have reordered it, so that its clients send another order.
     pub(crate) may_be_reordered: bool,
 }
@@ -57,7 +55,7 @@ struct Cache {
 /// The IDs of one context and format.
 #[derive(Debug, Default)]
 struct TextIndex {
-    /// With the digest of the normalized text.
+    /// With the digest of the identity.
     printed: BTreeSet<(Digest, i32)>,
     pending: BTreeSet<i32>,
 }
@@ -101,14 +99,14 @@ impl Derived {
                 if let Some(index) = content.format().and_then(|it| by_text.get_mut(&(context.clone(), it))) {
                     index.pending.remove(&id);
                     if let Some(prints) = prints {
-                        index.printed.remove(&(prints.normalized, id));
+                        index.printed.remove(&(prints.identity, id));
                     }
                 }
                 if let Some(index) = self.by_guid.get_mut() {
                     index.remove(&(content.guid(), context, id));
                 }
             }
-            // Only compaction, an import or another registry leaves a reference without its target.
+            // Only compaction, an import or another registry leaves a reference without its target, or one to the latest version.
             Change::ReferenceTarget => {
                 by_text.clear();
                 self.prints.get_mut().clear();
@@ -133,22 +131,20 @@ impl Derived {
         }
         let content = &stored.entry.content;
         let prints = parse(state, &stored.context.name, content).ok().map(|(schema, _)| {
-            let (canonical, normalized) = (schema.canonical(), schema.normalized());
-            let resolved = if content.references.is_empty() { None } else { schema.resolved() };
+            let canonical = schema.canonical();
             Prints {
                 canonical: digest(&canonical),
-                normalized: digest(&normalized),
-                resolved: resolved.as_deref().map(digest),
+                identity: digest(&schema.identity()),
                 // Karapace sorts the members of JSON. For JSON Schema, the result is also a canonical text.
                 may_be_reordered: *content.text != *canonical
-                    || (schema.format() == Format::Json && canonical == normalized),
+                    || (schema.format() == Format::Json && canonical == schema.normalized()),
             }
         });
         self.prints.lock().insert(stored.entry.serial, prints);
         prints
     }
 
-    /// Returns the IDs whose normalized text has this digest, in ascending order. The first call for a context and
+    /// Returns the IDs whose identity has this digest, in ascending order. The first call for a context and
     /// format parses all their schemas.
     pub(crate) fn ids_by_text(
         &self,
@@ -166,7 +162,7 @@ impl Derived {
         });
         while let Some(id) = index.pending.pop_first() {
             let prints = context.stored(id).and_then(|stored| self.prints(state, stored));
-            index.printed.extend(prints.map(|prints| (prints.normalized, id)));
+            index.printed.extend(prints.map(|prints| (prints.identity, id)));
         }
         index.printed.range((text, i32::MIN)..=(text, i32::MAX)).map(|(_, id)| *id).collect()
     }
@@ -207,7 +203,7 @@ pub(crate) fn parse(state: &State, context: &str, content: &Content) -> Result<P
         if !names.insert(name) {
             continue;
         }
-        let found = state.at(&reference.target(context)).ok_or_else(|| {
+        let found = state.at(&state.target(reference, context)).ok_or_else(|| {
             format!("its reference {name} needs version {version} of the subject '{subject}', which does not exist")
         })?;
         bytes += name.len() + found.content().text.len();

@@ -22,8 +22,18 @@ pub struct Decision {
     pub records: Vec<Record>,
     /// The response, which is valid once the records are committed.
     pub response: Response,
-    /// Whether the records change the response to any [`Access::ReadById`](crate::Access::ReadById) request that succeeds now.
+    /// Whether the records change the schema of any [`Access::ReadById`](crate::Access::ReadById) request that succeeds now.
     pub removes_schemas: bool,
+    /// Whether a registration can change the schema in this response to a [`Access::ReadById`](crate::Access::ReadById), because
+    /// the subject was searched in several contexts. No lease covers it.
+    pub needs_barrier: bool,
+}
+
+impl Decision {
+    /// A decision that writes nothing.
+    pub(crate) fn of(response: Response) -> Decision {
+        Decision { records: Vec::new(), response, removes_schemas: false, needs_barrier: false }
+    }
 }
 
 /// The subjects, schemas and settings that the records of `_schemas` describe. It is `Send` and `Sync`.
@@ -31,12 +41,26 @@ pub struct Registry {
     pub(crate) state: State,
     pub(crate) derived: Derived,
     pub(crate) default_level: Compatibility,
+    pub(crate) cluster_id: String,
+    pub(crate) group_id: String,
 }
 
 impl Registry {
     /// An empty registry. `default_level` applies where no record sets a compatibility level.
     pub fn new(default_level: Compatibility) -> Registry {
-        Registry { state: State::default(), derived: Derived::default(), default_level }
+        Registry {
+            state: State::default(),
+            derived: Derived::default(),
+            default_level,
+            cluster_id: String::new(),
+            group_id: String::new(),
+        }
+    }
+
+    /// Sets the IDs that `/v1/metadata/id` reports: the Kafka cluster's, and that of the registry's group.
+    #[must_use]
+    pub fn with_ids(self, cluster_id: &str, group_id: &str) -> Registry {
+        Registry { cluster_id: cluster_id.to_owned(), group_id: group_id.to_owned(), ..self }
     }
 
     /// Applies the next committed record. It parses no schema, and skips a record that it cannot read.
@@ -52,11 +76,15 @@ impl Registry {
     /// and compare schemas. No current decision depends on the time.
     pub fn decide(&self, request: &Request, authorizer: &dyn Authorizer, _now_ms: i64) -> Decision {
         let mut batch = Batch::new(&self.state);
-        match Call::new(self, request, authorizer).decide(&mut batch) {
-            Ok(response) => {
-                Decision { removes_schemas: batch.removes_schemas, records: batch.finish(), response }
-            }
-            Err(response) => Decision { removes_schemas: false, records: Vec::new(), response },
+        let call = Call::new(self, request, authorizer);
+        match call.decide(&mut batch) {
+            Ok(response) => Decision {
+                removes_schemas: batch.removes_schemas,
+                needs_barrier: call.needs_barrier.get(),
+                records: batch.finish(),
+                response,
+            },
+            Err(response) => Decision::of(response),
         }
     }
 
@@ -64,7 +92,7 @@ impl Registry {
     /// records. Repeat it until it has none.
     pub fn repair(&self) -> Decision {
         let records = Batch::new(&self.state).finish_repairs();
-        Decision { records, response: Response::ok("{}"), removes_schemas: false }
+        Decision { records, ..Decision::of(Response::ok("{}")) }
     }
 
     /// The IDs of a subject's versions that are not deleted. An alias is followed.

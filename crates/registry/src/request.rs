@@ -1,6 +1,7 @@
 //! The routes and query parameters of the REST API.
 
 mod body;
+mod coerce;
 
 use std::borrow::Cow;
 
@@ -27,7 +28,8 @@ pub struct Request {
 pub enum Access {
     /// It does not depend on the state, such as `GET /` and `GET /schemas/types`.
     None,
-    /// It fetches the schema of an ID, and nothing that can change while the ID exists. It is cheap.
+    /// It fetches the schema of an ID. It is cheap. While the ID exists, only the subject and version beside the schema can change,
+    /// unless the decision [needs a barrier](crate::Decision::needs_barrier).
     ReadById,
     /// Any other read, including lookups, compatibility checks and reads by GUID.
     Read,
@@ -40,13 +42,17 @@ pub enum Access {
 pub(crate) enum Route {
     Root,
     Types,
+    ServerId,
+    ServerVersion,
+    ServerDeployment,
     Contexts,
     DeleteContext(String),
     Subjects,
     Schemas,
     ById(i32, IdPart),
     ByGuid(Uuid),
-    IdsByGuid(Uuid),
+    /// `None` is a malformed GUID.
+    IdsByGuid(Option<Uuid>),
     Versions(String),
     Version(String, Option<i32>, VersionPart),
     ByMetadata(String),
@@ -60,7 +66,8 @@ pub(crate) enum Route {
     GetSetting(Setting, String),
     DeleteSetting(Setting, String),
     PutConfig(String, ConfigBody),
-    PutMode(String, &'static str),
+    /// `None` removes the mode.
+    PutMode(String, Option<&'static str>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +97,12 @@ pub(crate) enum TextForm {
 pub(crate) struct Query {
     pub(crate) deleted: bool,
     pub(crate) deleted_only: bool,
+    pub(crate) deleted_as_negative: bool,
     pub(crate) latest_only: bool,
+    pub(crate) aliases: bool,
+    pub(crate) recursive: bool,
+    /// Whether it selects only subjects with an association. No subject has one.
+    pub(crate) needs_association: bool,
     pub(crate) normalize: bool,
     pub(crate) verbose: bool,
     pub(crate) permanent: bool,
@@ -104,7 +116,7 @@ pub(crate) struct Query {
     pub(crate) limit: Option<usize>,
     /// Qualified. It selects the context of an ID.
     pub(crate) subject: String,
-    /// Qualified, or starting with [`ANY_CONTEXT`]. `None` selects all subjects.
+    /// Qualified, or starting with [`ANY_CONTEXT`]. `None` selects the route's default.
     pub(crate) subject_prefix: Option<String>,
     pub(crate) context_prefix: String,
     pub(crate) rule_type: String,
@@ -116,7 +128,8 @@ impl Request {
     /// Parses a request. `target` is the percent-encoded path with its query.
     ///
     /// # Errors
-    /// The response for an unknown route, a wrong method or media type, or an invalid body.
+    /// The response for an unknown route, a wrong method or media type, or an invalid body. For the invalid schema of a verbose
+    /// compatibility check, its status is 200.
     pub fn parse(
         method: &str,
         target: &str,
@@ -137,15 +150,22 @@ impl Request {
         query.default_to_global |= matches!(segments, ["config" | "mode"]);
         let method = if method == "HEAD" { "GET" } else { method };
         let context = context.as_deref().unwrap_or(DEFAULT_CONTEXT);
-        let route = route(method, segments, context, &|| body::parse(content_type, body))?;
-        Ok(Request { route, query })
+        match route(method, segments, context, &|| body::parse(content_type, body)) {
+            Ok(route) => Ok(Request { route, query }),
+            Err(error) if query.verbose && segments.first() == Some(&"compatibility") => {
+                Err(error.into_verdict())
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// What the request does with the registry's state.
     pub fn access(&self) -> Access {
         let query = &self.query;
         match self.route {
-            Route::Root | Route::Types => Access::None,
+            Route::Root | Route::Types | Route::ServerId | Route::ServerVersion | Route::ServerDeployment => {
+                Access::None
+            }
             Route::ById(_, IdPart::Object | IdPart::Text)
                 if query.form.is_none() && !query.fetch_max_id && !query.include_subjects =>
             {
@@ -182,6 +202,9 @@ fn route(
     match *path {
         [""] if method == "POST" => Ok(Route::Root),
         [""] => get(Route::Root),
+        ["v1", "metadata", "id"] => get(Route::ServerId),
+        ["v1", "metadata", "version"] => get(Route::ServerVersion),
+        ["v1", "metadata", "deployment"] => get(Route::ServerDeployment),
         ["contexts"] => get(Route::Contexts),
         ["contexts", _] if method == "GET" => Ok(Route::Root),
         ["contexts", name] => only("DELETE").and_then(|()| context_name(name)).map(Route::DeleteContext),
@@ -192,7 +215,7 @@ fn route(
         ["schemas", "ids", id, "subjects"] => by_id(id, IdPart::Subjects),
         ["schemas", "ids", id, "versions"] => by_id(id, IdPart::Versions),
         ["schemas", "guids", text] => get(Route::ByGuid(guid(text)?)),
-        ["schemas", "guids", text, "ids"] => get(Route::IdsByGuid(guid(text)?)),
+        ["schemas", "guids", text, "ids"] => get(Route::IdsByGuid(guid(text).ok())),
         ["subjects"] => get(Route::Subjects),
         ["subjects", subject] if method == "DELETE" => Ok(Route::DeleteSubject(qualified(subject))),
         ["subjects", subject] => Ok(Route::Lookup(qualified(subject), schema()?)),
@@ -230,7 +253,7 @@ fn version(text: &str) -> Result<Option<i32>, Response> {
     match text.trim().parse() {
         Ok(number @ 1..) => Ok(Some(number)),
         Ok(-1) => Ok(None),
-        _ if text.eq_ignore_ascii_case("latest") => Ok(None),
+        _ if text.trim().eq_ignore_ascii_case("latest") => Ok(None),
         _ => Err(Response::error(
             code::INVALID_VERSION,
             &format!(
@@ -270,9 +293,10 @@ impl Query {
         let mut query = Query::default();
         for (name, value) in form_urlencoded::parse(text.as_bytes()) {
             let is_true = value.eq_ignore_ascii_case("true");
-            // A negative limit means none.
+            // A limit that is not positive means none.
             let number = || match value.parse::<i64>() {
-                Ok(number) => Ok(usize::try_from(number).ok()),
+                Ok(number) => Ok(usize::try_from(number).ok().filter(|number| *number > 0)),
+                Err(_) if value.is_empty() => Ok(None),
                 Err(_) => {
                     Err(Response::error(code::BAD_REQUEST, &format!("The parameter {name} is not a number.")))
                 }
@@ -283,6 +307,13 @@ impl Query {
                 "deletedOnly" | "deleted_only" => query.deleted_only = is_true,
                 "referenceFormat" | "reference_format" => {
                     query.qualifies_references = value.eq_ignore_ascii_case("qualified");
+                }
+                "deletedAsNegative" => query.deleted_as_negative = is_true,
+                "aliases" => query.aliases = is_true,
+                "recursive" => query.recursive = is_true,
+                "resourceType" | "associationType" => query.needs_association |= !value.is_empty(),
+                "lifecycle" => {
+                    query.needs_association |= !value.is_empty() && !value.eq_ignore_ascii_case("NONE")
                 }
                 "latestOnly" => query.latest_only = is_true,
                 "normalize" => query.normalize = is_true,
@@ -304,12 +335,6 @@ impl Query {
                 "ruleType" => query.rule_type = value.into_owned(),
                 "key" => query.keys.push(value.into_owned()),
                 "value" => query.values.push(value.into_owned()),
-                "aliases" | "recursive" if is_true => {
-                    return Err(Response::error(
-                        code::UNSUPPORTED,
-                        &format!("The parameter {name} is not supported."),
-                    ));
-                }
                 _ => {}
             }
         }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 /// The error codes of the REST API. The first three digits are the HTTP status.
 pub(crate) mod code {
@@ -69,6 +70,23 @@ impl Response {
 
     pub(crate) fn invalid_schema(why: impl std::fmt::Display) -> Response {
         Response::error(code::INVALID_SCHEMA, &format!("Invalid schema: {why}"))
+    }
+
+    /// The result of a compatibility check.
+    pub(crate) fn verdict(reasons: &[String], is_verbose: bool) -> Response {
+        Response::json(&match is_verbose {
+            true => json!({ "is_compatible": reasons.is_empty(), "messages": reasons }),
+            false => json!({ "is_compatible": reasons.is_empty() }),
+        })
+    }
+
+    /// Turns the error about an invalid schema into the result of a verbose check. Other errors stay.
+    pub(crate) fn into_verdict(self) -> Response {
+        let error: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        match error["message"].as_str().filter(|_| error["error_code"] == code::INVALID_SCHEMA) {
+            Some(message) => Response::verdict(&[message.to_owned()], true),
+            None => self,
+        }
     }
 
     pub(crate) fn subject_not_found(subject: &str) -> Response {

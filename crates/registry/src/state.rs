@@ -8,8 +8,8 @@ use std::sync::Arc;
 use foldhash::HashMap;
 use serde_json::Value;
 
-use crate::content::Content;
-use crate::name::{self, GLOBAL_SCOPE, Place};
+use crate::content::{Content, LATEST, Reference};
+use crate::name::{self, DEFAULT_CONTEXT, GLOBAL_SCOPE, Place};
 use crate::record::{Key, Members, Setting};
 
 pub(crate) const READ_WRITE: &str = "READWRITE";
@@ -52,7 +52,7 @@ pub(crate) enum Change {
     Added(Arc<str>, i32, Arc<Content>),
     /// With the entry's serial number.
     Removed(Arc<str>, i32, Arc<Content>, u64),
-    /// A version appeared or disappeared while another one referred to it.
+    /// A version appeared or disappeared while another one referred to it, or to the latest version of its subject.
     ReferenceTarget,
 }
 
@@ -167,6 +167,38 @@ impl State {
 
     pub(crate) fn at(&self, place: &Place) -> Option<Found<'_>> {
         self.version(&place.subject, place.version)
+    }
+
+    /// The version that a reference of a schema in `context` means now.
+    pub(crate) fn target(&self, reference: &Reference, context: &str) -> Place {
+        let place = reference.target(context);
+        match place.version {
+            LATEST => self.latest_or_deleted(&place.subject).map_or(place, |found| found.place()),
+            _ => place,
+        }
+    }
+
+    /// The latest version that is not deleted, or else the last one.
+    pub(crate) fn latest_or_deleted(&self, subject: &str) -> Option<Found<'_>> {
+        self.latest(subject).or_else(|| self.versions(subject).next_back())
+    }
+
+    /// The names that a subject of the default context has in the other contexts, in their order.
+    pub(crate) fn namesakes<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = &'a str> {
+        let is_bare = !subject.is_empty() && name::context_of(subject) == DEFAULT_CONTEXT;
+        let others =
+            self.contexts.values().take_while(move |_| is_bare).filter(|it| *it.name != *DEFAULT_CONTEXT);
+        others.filter_map(|it| Some(&**it.subjects.get_key_value(&*name::qualify(&it.name, subject))?.0))
+    }
+
+    /// Whether a context other than the default one has a subject.
+    pub(crate) fn has_other_contexts(&self) -> bool {
+        self.contexts.values().any(|it| *it.name != *DEFAULT_CONTEXT && !it.subjects.is_empty())
+    }
+
+    /// The scopes that have a configuration or mode of their own.
+    pub(crate) fn scopes(&self, setting: Setting) -> impl Iterator<Item = &str> {
+        self.settings[setting as usize].keys().map(String::as_str)
     }
 
     /// The qualified names of the subjects in a scope.

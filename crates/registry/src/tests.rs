@@ -2,6 +2,7 @@
 
 mod authorization;
 mod compaction;
+mod confluent;
 mod limits;
 mod replay;
 mod routes;
@@ -107,7 +108,7 @@ impl Rig {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = match Request::parse(method, target, Some("application/json"), body.as_bytes()) {
             Ok(request) => request,
-            Err(response) => return Decision { records: Vec::new(), response, removes_schemas: false },
+            Err(response) => return Decision::of(response),
         };
         let decision = self.registry.decide(&request, authorizer, 0);
         assert!(

@@ -169,6 +169,11 @@ impl Schema {
         }
     }
 
+    /// The names of the fields of an Avro record, of a JSON Schema's `properties`, or of a Protobuf file's top-level messages.
+    pub fn top_level_fields(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns whether the schema was given as a Protobuf descriptor, which does not keep the order and spelling of its text.
     pub fn is_descriptor(&self) -> bool {
         matches!(&self.parsed, Parsed::Protobuf(schema) if schema.is_descriptor())

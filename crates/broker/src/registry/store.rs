@@ -19,7 +19,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use ottla_registry::consistency::{DEADLINE_MS, Failure, LEASE_MS};
-use ottla_registry::{Access, Authorizer, Registry, Request, Response};
+use ottla_registry::{Access, Authorizer, Decision, Registry, Request, Response};
 use ottla_schemas::Compatibility;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -43,6 +43,14 @@ struct Settings {
     start_offset: i64,
     group_id: String,
     default_level: Compatibility,
+}
+
+impl Settings {
+    fn empty_copy(&self, replicas: &ReplicaManager) -> LocalCopy {
+        LocalCopy::new(
+            Registry::new(self.default_level).with_ids(replicas.lifecycle().cluster_id(), &self.group_id),
+        )
+    }
 }
 
 /// A request that counts against [`MAX_REQUESTS`] for as long as any queue has it.
@@ -111,7 +119,7 @@ impl SchemaStore {
         };
         SchemaStore {
             replicas: replicas.clone(),
-            copy: RwLock::new(LocalCopy::new(settings.default_level)),
+            copy: RwLock::new(settings.empty_copy(replicas)),
             settings,
             controller: OnceLock::new(),
             has_joined: Notify::new(),
@@ -169,7 +177,8 @@ impl SchemaStore {
         let access = request.access();
         // Before the lookup, which must see all that the lease's barrier has waited for.
         let lease_left_ms = self.lease_end_ms.load(Ordering::Acquire).saturating_sub(self.now_ms());
-        let known = match self.look_up(&request, &*authorizer) {
+        let found = self.look_up(&request, &*authorizer).filter(|decision| !decision.needs_barrier);
+        let known = match found.map(|decision| decision.response) {
             Some(response) if access == Access::None => return response,
             Some(response) if response.status == 200 && lease_left_ms > 0 => {
                 if lease_left_ms < LEASE_MS / 2 && !self.is_refreshing.swap(true, Ordering::Relaxed) {
@@ -216,8 +225,8 @@ impl SchemaStore {
         {
             return known.ok_or_else(stopping);
         }
-        if let Some(response) = self.look_up(&admitted.request, &*admitted.authorizer) {
-            return Ok(response);
+        if let Some(decision) = self.look_up(&admitted.request, &*admitted.authorizer) {
+            return Ok(decision.response);
         }
         self.decide_and_write(Some(admitted)).await
     }
@@ -235,13 +244,13 @@ impl SchemaStore {
     }
 
     /// Decides a cheap request on the calling thread, unless records are being applied.
-    fn look_up(&self, request: &Request, authorizer: &dyn Authorizer) -> Option<Response> {
+    fn look_up(&self, request: &Request, authorizer: &dyn Authorizer) -> Option<Decision> {
         if !matches!(request.access(), Access::None | Access::ReadById) {
             return None;
         }
         // This overtakes records that wait for a costly decision.
         let copy = self.copy.try_read_recursive()?;
-        supervise::catch(|| copy.registry.decide(request, authorizer, wall_ms()).response)
+        supervise::catch(|| copy.registry.decide(request, authorizer, wall_ms()))
     }
 
     async fn decide(self: &Arc<Self>, admitted: Option<Arc<Admitted>>) -> Result<Prepared, Failure> {

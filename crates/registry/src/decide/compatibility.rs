@@ -1,7 +1,7 @@
 //! Checks a schema against the earlier versions of its subject.
 
-use ottla_schemas::{CompareBudget, CompareOptions, Compatibility};
-use serde_json::{Value, json};
+use ottla_schemas::{CompareBudget, CompareOptions, Compatibility, Schema};
+use serde_json::Value;
 
 use super::matching::Candidate;
 use super::{Call, Outcome};
@@ -55,20 +55,52 @@ impl<'a> Call<'a> {
         self.state
             .config(scope, LEVEL)
             .and_then(|level| level.as_str()?.parse().ok())
-            .unwrap_or(self.default_level)
+            .unwrap_or(self.registry.default_level)
     }
 
     fn verdict(&self, subject: &str, body: &SchemaBody, only: Option<Found<'a>>) -> Outcome {
+        match self.reasons(subject, body, only) {
+            Ok(reasons) => Ok(Response::verdict(&reasons, self.query.verbose)),
+            Err(error) if self.query.verbose => Err(error.into_verdict()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn reasons(
+        &self,
+        subject: &str,
+        body: &SchemaBody,
+        only: Option<Found<'a>>,
+    ) -> Result<Vec<String>, Response> {
         let candidate = self.candidate(subject, body)?;
         let annotations = self.completed(&candidate)?;
         if let Err(invalid) = self.check_new(&candidate) {
             self.registered(&candidate, &annotations, body)?.ok_or(invalid)?;
         }
-        let reasons = self.incompatibilities(&candidate, &annotations, only)?;
-        Ok(Response::json(&match self.query.verbose {
-            true => json!({ "is_compatible": reasons.is_empty(), "messages": reasons }),
-            false => json!({ "is_compatible": reasons.is_empty() }),
-        }))
+        self.incompatibilities(&candidate, &annotations, only)
+    }
+
+    /// With `validateFields`, returns the names that the metadata reserves and the schema uses, or that it no longer reserves.
+    fn misused_reserved_names(
+        &self,
+        candidate: &Candidate<'_>,
+        schema: &Schema,
+        annotations: &Annotations,
+    ) -> Vec<String> {
+        if self.state.config(candidate.subject, "validateFields").is_none_or(|it| *it != true) {
+            return Vec::new();
+        }
+        let reserved = annotations.reserved_names();
+        let latest = self.state.latest(candidate.subject);
+        let earlier = latest.map(|it| it.content().annotations.reserved_names()).unwrap_or_default();
+        let dropped = earlier.difference(&reserved).map(|name| {
+            format!("RESERVED_FIELD_REMOVED: the latest version reserves the name {name}; add it to confluent:reserved")
+        });
+        let fields = schema.top_level_fields();
+        let used = fields.iter().filter(|name| reserved.contains(name.as_str())).map(|name| {
+            format!("FIELD_CONFLICTS_WITH_RESERVED_FIELD: confluent:reserved has the name {name}; rename the field")
+        });
+        dropped.chain(used).take(MAX_MESSAGES).collect()
     }
 
     /// Returns why a schema is incompatible with the latest version that it is incompatible with.
@@ -80,6 +112,10 @@ impl<'a> Call<'a> {
     ) -> Result<Vec<String>, Response> {
         let subject = candidate.subject;
         let (new, new_bytes) = &self.printed(candidate)?.parsed;
+        let misused = self.misused_reserved_names(candidate, new, annotations);
+        if !misused.is_empty() {
+            return Ok(misused);
+        }
         let level = self.level(subject);
         let count = match level {
             Compatibility::None => 0,

@@ -2,16 +2,19 @@
 
 use std::cell::OnceCell;
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
+use ottla_schemas::Format;
 use serde::Deserialize;
 
 use super::{Call, Outcome, denied};
 use crate::annotations::Annotations;
 use crate::authorizer::Operation;
-use crate::content::{Content, Reference};
+use crate::content::{Content, LATEST, Reference};
 use crate::derived::{self, Digest, Parsed, digest};
 use crate::name::{self, Place};
-use crate::request::SchemaBody;
+use crate::record::Setting;
+use crate::request::{Route, SchemaBody};
 use crate::response::{Response, code};
 use crate::state::{Found, Stored};
 
@@ -29,7 +32,7 @@ pub(super) struct Printed {
     /// The text to store.
     pub(super) text: String,
     digest: Digest,
-    normalized: Digest,
+    identity: Digest,
 }
 
 /// How similar two schemas are, the most similar first. In every case, they read and write the same data.
@@ -37,11 +40,13 @@ pub(super) struct Printed {
 pub(super) enum Likeness {
     /// They are printed alike.
     Same,
-    /// They are normalized alike, and the registry that stored the schema may have changed its order.
+    /// They have the same identity, and the order or spelling of one of them is not the client's own.
     Reordered,
+    /// They are Avro schemas with the same identity. Their members may be in another order.
+    Equal,
     /// The request has the stored Avro schema with its references inlined.
     Inlined,
-    /// They are normalized alike.
+    /// They have the same identity.
     Normalized,
 }
 
@@ -49,15 +54,14 @@ impl Candidate<'_> {
     pub(super) fn context(&self) -> &str {
         name::context_of(self.subject)
     }
-
-    fn targets<'r>(&self, references: &'r [Reference]) -> Vec<(&'r str, Place)> {
-        references.iter().map(|it| (&*it.name, it.target(self.context()))).collect()
-    }
 }
 
 impl<'a> Call<'a> {
     pub(super) fn lookup(&self, subject: &str, body: &SchemaBody) -> Outcome {
         self.find_version(subject, None, self.query.deleted)?;
+        if body.is_empty() {
+            return Err(Response::schema_not_found());
+        }
         let candidate = self.candidate(subject, body)?;
         let counts = |found: &Found<'_>| self.query.deleted || found.is_live();
         for annotations in [&candidate.given.annotations, &self.completed(&candidate)?] {
@@ -80,8 +84,9 @@ impl<'a> Call<'a> {
         let mut sent = &*body.content;
         let annotations = sent.annotations.clone();
         if sent.text.trim().is_empty() {
-            // A request can give the latest schema new metadata or rules.
-            let latest = self.state.latest(subject).filter(|_| !annotations.is_absent());
+            // A request can give the latest schema new metadata or rules, or a new version.
+            let may_be_empty = !annotations.is_absent() || matches!(self.route, Route::Register(..));
+            let latest = self.state.latest(subject).filter(|_| may_be_empty);
             sent = latest.ok_or_else(|| Response::error(code::INVALID_SCHEMA, "Empty schema"))?.content();
             self.require(Operation::Read, Some(subject))?;
         }
@@ -91,7 +96,7 @@ impl<'a> Call<'a> {
             if !self.may_read(&target.subject) && !self.may_read_as_reference(&target) {
                 return Err(denied(Operation::Read, Some(&target.subject)));
             }
-            if reference.version == -1 {
+            if reference.version == LATEST {
                 let why = || {
                     format!(
                         "its reference {} needs the subject '{}', which does not exist",
@@ -116,10 +121,8 @@ impl<'a> Call<'a> {
         let printed = candidate.printed.get_or_init(|| {
             let parsed = derived::parse(self.state, candidate.context(), &candidate.given);
             let parsed = parsed.map_err(Response::invalid_schema)?;
-            let normalized = parsed.0.normalized();
-            let normalized_digest = digest(&normalized);
-            let text = if candidate.normalize { normalized } else { parsed.0.canonical() };
-            Ok(Printed { parsed, digest: digest(&text), text, normalized: normalized_digest })
+            let text = if candidate.normalize { parsed.0.normalized() } else { parsed.0.canonical() };
+            Ok(Printed { identity: digest(&parsed.0.identity()), parsed, digest: digest(&text), text })
         });
         printed.as_ref().map_err(Response::clone)
     }
@@ -140,10 +143,12 @@ impl<'a> Call<'a> {
         Ok(annotations)
     }
 
-    /// Whether the configuration adds annotations to every schema of a subject.
+    /// Whether a known schema gets a new version if it lacks the configured annotations. Confluent's registry takes them only from
+    /// the nearest configuration, so its versions may lack those of the others.
     pub(super) fn adds_annotations(&self, subject: &str) -> bool {
         let members = ["defaultMetadata", "defaultRuleSet", "overrideMetadata", "overrideRuleSet"];
-        members.iter().any(|member| self.state.config(subject, member).is_some())
+        let nearest = self.state.inherited(Setting::Config, subject).next();
+        nearest.is_some_and(|config| members.iter().any(|member| config.contains_key(*member)))
     }
 
     fn configured(&self, subject: &str, metadata: &str, rule_set: &str) -> Result<Annotations, Response> {
@@ -166,7 +171,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Returns the most similar version that `counts`, preferring a live and then a late one.
+    /// Returns the most similar version that `counts`, preferring a live one, one with exactly these annotations, and a late one.
     pub(super) fn find_in_subject(
         &self,
         candidate: &Candidate<'_>,
@@ -174,25 +179,46 @@ impl<'a> Call<'a> {
         least: Likeness,
         counts: &dyn Fn(&Found<'_>) -> bool,
     ) -> Result<Option<Found<'a>>, Response> {
-        let versions = || {
-            let versions = self.state.versions(candidate.subject).filter(counts);
-            versions.filter(|found| annotations.selects(&found.content().annotations))
-        };
+        let versions = self.state.versions(candidate.subject).rev().filter(counts);
+        let mut versions: Vec<Found<'a>> = versions
+            .filter(|found| annotations.selects(&found.content().annotations, found.number))
+            .collect();
+        versions.sort_unstable_by_key(|it| {
+            (!it.is_live(), *annotations != it.content().annotations, Reverse(it.number))
+        });
         // This needs no parser, so it also finds a schema that only another registry accepts.
         if let Some(found) =
-            versions().rfind(|it| it.is_live() && is_verbatim(&candidate.given, it.content()))
+            versions.iter().find(|it| it.is_live() && self.is_verbatim(candidate, it.content()))
         {
-            return Ok(Some(found));
+            return Ok(Some(*found));
         }
         let mut alike = Vec::new();
-        for found in versions() {
+        for found in &versions {
             alike.extend(
-                self.likeness(candidate, found.stored)?.filter(|it| *it <= least).map(|it| (it, found)),
+                self.likeness(candidate, found.stored)?.filter(|it| *it <= least).map(|it| (it, *found)),
             );
         }
-        let best =
-            alike.into_iter().min_by_key(|(likeness, it)| (*likeness, !it.is_live(), Reverse(it.number)));
-        Ok(best.map(|(_, found)| found))
+        let best = alike.into_iter().min_by_key(|(likeness, _)| *likeness).map(|(_, found)| found);
+        Ok(best.or_else(|| {
+            versions
+                .into_iter()
+                .find(|found| self.is_rewritten(candidate, found.stored, least == Likeness::Normalized))
+        }))
+    }
+
+    /// Whether another registry may have stored the request's schema like this, with some of its parts dropped or changed.
+    fn is_rewritten(&self, candidate: &Candidate<'_>, stored: Stored<'_>, normalizes: bool) -> bool {
+        let (given, content) = (&candidate.given, &*stored.entry.content);
+        let may_be_inlined = given.references.is_empty() && given.format() == Some(Format::Avro);
+        if given.schema_type != content.schema_type
+            || !(may_be_inlined || self.has_same_targets(candidate, content))
+        {
+            return false;
+        }
+        match (self.printed(candidate), self.derived.parsed(self.state, stored)) {
+            (Ok(printed), Ok((schema, _))) => printed.parsed.0.may_be_stored_as(&schema, normalizes),
+            _ => false,
+        }
     }
 
     /// Returns the schema of the context that has the same content, preferring one that the subject had.
@@ -205,7 +231,7 @@ impl<'a> Call<'a> {
         let printed = self.printed(candidate)?;
         let format = printed.parsed.0.format();
         let mut alike = Vec::new();
-        for id in self.derived.ids_by_text(self.state, context, format, printed.normalized) {
+        for id in self.derived.ids_by_text(self.state, context, format, printed.identity) {
             if let Some(stored) = context.stored(id).filter(|it| it.entry.content.annotations == *annotations)
                 && let Some(likeness) =
                     self.likeness(candidate, stored)?.filter(|it| *it <= Likeness::Reordered)
@@ -224,7 +250,7 @@ impl<'a> Call<'a> {
         stored: Stored<'_>,
     ) -> Result<Option<Likeness>, Response> {
         let (given, content) = (&candidate.given, &*stored.entry.content);
-        if is_verbatim(given, content) && !candidate.normalize {
+        if self.is_verbatim(candidate, content) && !candidate.normalize {
             return Ok(Some(Likeness::Same));
         }
         if given.schema_type != content.schema_type {
@@ -232,30 +258,45 @@ impl<'a> Call<'a> {
         }
         let printed = self.printed(candidate)?;
         let Some(prints) = self.derived.prints(self.state, stored) else { return Ok(None) };
-        if given.references.is_empty() && prints.resolved == Some(printed.digest) {
-            return Ok(Some(Likeness::Inlined));
-        }
-        if prints.normalized != printed.normalized {
+        if prints.identity != printed.identity {
             return Ok(None);
         }
-        let (mut ours, mut theirs) =
-            (candidate.targets(&given.references), candidate.targets(&content.references));
-        if prints.canonical == printed.digest && ours == theirs {
-            return Ok(Some(Likeness::Same));
-        }
-        for targets in [&mut ours, &mut theirs] {
-            targets.sort_unstable();
-            targets.dedup();
-        }
-        // With `normalize`, the order of the references does not count.
-        let is_reordered =
-            prints.may_be_reordered || (candidate.normalize && prints.canonical == printed.digest);
-        Ok((ours == theirs).then_some(if is_reordered { Likeness::Reordered } else { Likeness::Normalized }))
+        let schema = &printed.parsed.0;
+        let (is_avro, is_printed_alike) =
+            (schema.format() == Format::Avro, prints.canonical == printed.digest);
+        Ok(if !self.has_same_targets(candidate, content) {
+            (is_avro && given.references.is_empty()).then_some(Likeness::Inlined)
+        } else if is_printed_alike
+            && self.targets(candidate, &given.references) == self.targets(candidate, &content.references)
+        {
+            Some(Likeness::Same)
+        } else if prints.may_be_reordered
+            || schema.is_descriptor()
+            || (candidate.normalize && is_printed_alike)
+        {
+            // With `normalize`, the order of the references does not count.
+            Some(Likeness::Reordered)
+        } else if is_avro {
+            Some(Likeness::Equal)
+        } else {
+            Some(Likeness::Normalized)
+        })
     }
-}
 
-fn is_verbatim(given: &Content, stored: &Content) -> bool {
-    given.text == stored.text
-        && given.schema_type == stored.schema_type
-        && given.references == stored.references
+    fn targets<'r>(&self, candidate: &Candidate<'_>, references: &'r [Reference]) -> Vec<(&'r str, Place)> {
+        references.iter().map(|it| (&*it.name, self.state.target(it, candidate.context()))).collect()
+    }
+
+    /// Whether the references have the same names and targets, in any order.
+    fn has_same_targets(&self, candidate: &Candidate<'_>, stored: &Content) -> bool {
+        let set = |references| self.targets(candidate, references).into_iter().collect::<BTreeSet<_>>();
+        set(&candidate.given.references) == set(&stored.references)
+    }
+
+    fn is_verbatim(&self, candidate: &Candidate<'_>, stored: &Content) -> bool {
+        let given = &candidate.given;
+        given.text == stored.text
+            && given.schema_type == stored.schema_type
+            && self.targets(candidate, &given.references) == self.targets(candidate, &stored.references)
+    }
 }

@@ -8,7 +8,7 @@ use super::{Call, Outcome, barred};
 use crate::annotations::Annotations;
 use crate::authorizer::Operation;
 use crate::batch::Batch;
-use crate::content::Content;
+use crate::content::{Content, Reference};
 use crate::name::{self, Place};
 use crate::request::{SchemaBody, TextForm};
 use crate::response::{Response, code};
@@ -26,7 +26,14 @@ impl<'a> Call<'a> {
         }
         // Producers register their schema whenever they start, so a known one succeeds in every mode.
         let mut annotations = self.completed(&candidate)?;
-        if let Some(found) = self.registered(&candidate, &annotations, body)? {
+        let next = self.next_version(subject);
+        let mut found = self.registered(&candidate, &annotations, body)?;
+        // A number in the metadata that is neither the schema's nor the next one is corrected, so a repetition has it too.
+        if found.is_none() && annotations.version().is_some_and(|asked| next != Ok(asked)) {
+            annotations.set_version(0);
+            found = self.registered(&candidate, &annotations, body)?;
+        }
+        if let Some(found) = found {
             return self.registration(&candidate, found.number, found.stored.id, found.content());
         }
         if mode != READ_WRITE {
@@ -37,14 +44,18 @@ impl<'a> Call<'a> {
                 "Subject {subject} is not in import mode. Leave out the id, or set the mode IMPORT."
             )));
         }
-        let place = Place::new(subject, self.next_version(subject)?);
-        if let Some(asked) =
-            [body.version, annotations.version()].into_iter().flatten().find(|it| *it != place.version)
-        {
+        let place = Place::new(subject, next?);
+        if let Some(asked) = body.version.filter(|asked| *asked != place.version) {
             let why = format!("it asks for version {asked}, but the next version is {}", place.version);
             return Err(Response::invalid_schema(why));
         }
-        annotations.set_version(place.version);
+        match body.version.is_some() || body.must_be_latest {
+            true => annotations.record_version(place.version),
+            false => annotations.set_version(place.version),
+        }
+        if body.propagates_tags {
+            self.require_no_inline_tags(subject)?;
+        }
         self.require_references(&candidate)?;
         self.check_new(&candidate)?;
         self.require_compatible(&candidate, &annotations)?;
@@ -74,8 +85,11 @@ impl<'a> Call<'a> {
         body: &SchemaBody,
     ) -> Result<Option<Found<'a>>, Response> {
         let least = if candidate.normalize { Likeness::Normalized } else { Likeness::Inlined };
+        let latest = self.state.latest(candidate.subject).map(|found| found.number);
+        let means_latest = body.must_be_latest || body.is_empty();
         let counts = |found: &Found<'_>| {
             found.is_live()
+                && (!means_latest || Some(found.number) == latest)
                 && body.id.is_none_or(|id| id == found.stored.id)
                 && body.version.is_none_or(|version| version == found.number)
         };
@@ -89,22 +103,35 @@ impl<'a> Call<'a> {
         self.find_in_subject(candidate, completed, least, &counts)
     }
 
+    /// Tags can select the fields that clients encrypt, so a request to copy them must not be ignored.
+    fn require_no_inline_tags(&self, subject: &str) -> Result<(), Response> {
+        let has_tags =
+            |text: &str| text.contains("confluent:tags") || (text.contains("_meta") && text.contains("tags"));
+        match self.state.latest(subject).is_some_and(|latest| has_tags(&latest.content().text)) {
+            true => Err(Response::invalid_schema(
+                "propagateSchemaTags is not supported; copy the latest version's tags into the text, and leave it out",
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// Applies the rules that stored schemas need not follow.
     pub(super) fn check_new(&self, candidate: &Candidate<'_>) -> Result<(), Response> {
         let (schema, _) = &self.printed(candidate)?.parsed;
-        for reference in &candidate.given.references {
-            if self.state.at(&reference.target(candidate.context())).is_some_and(|found| !found.is_live()) {
-                let (name, subject, version) = (&reference.name, &reference.subject, reference.version);
-                let why = format!(
-                    "its reference {name} needs version {version} of the subject '{subject}', which is deleted"
-                );
-                return Err(Response::invalid_schema(why));
-            }
+        let validates =
+            self.state.config(candidate.subject, "validateNewSchemas").is_none_or(|it| *it != false);
+        for reference @ Reference { name, subject, version } in &candidate.given.references {
+            let problem = match self.state.at(&reference.target(candidate.context())) {
+                None => "does not exist",
+                Some(found) if validates && !found.is_live() => "is deleted",
+                Some(_) => continue,
+            };
+            let why = format!(
+                "its reference {name} needs version {version} of the subject '{subject}', which {problem}"
+            );
+            return Err(Response::invalid_schema(why));
         }
-        match self.state.config(candidate.subject, "validateNewSchemas").is_some_and(|it| *it == false) {
-            true => Ok(()),
-            false => schema.check_new().map_err(Response::invalid_schema),
-        }
+        if validates { schema.check_new().map_err(Response::invalid_schema) } else { Ok(()) }
     }
 
     fn import(

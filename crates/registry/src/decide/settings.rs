@@ -1,11 +1,13 @@
 //! The configurations and modes of subjects and contexts.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::{Call, Outcome};
 use crate::authorizer::Operation;
 use crate::batch::Batch;
-use crate::name;
+use crate::name::{self, GLOBAL_SCOPE};
 use crate::record::{Members, Setting};
 use crate::request::ConfigBody;
 use crate::response::{Response, code};
@@ -14,7 +16,7 @@ use crate::state::{Found, IMPORT, LEVEL};
 impl<'a> Call<'a> {
     pub(super) fn get_setting(&self, setting: Setting, scope: &str) -> Outcome {
         self.require(Operation::DescribeConfig, name::subject_of(scope))?;
-        if self.query.default_to_global || scope.is_empty() {
+        if self.query.default_to_global || scope.is_empty() || scope == GLOBAL_SCOPE {
             return Ok(self.effective(setting, scope));
         }
         self.own(setting, scope).ok_or_else(|| {
@@ -29,13 +31,22 @@ impl<'a> Call<'a> {
     /// Responds with what was removed.
     pub(super) fn delete_setting(&self, setting: Setting, scope: &str, batch: &mut Batch<'a>) -> Outcome {
         self.require(Operation::AlterConfig, name::subject_of(scope))?;
+        let is_recursive = self.query.recursive && setting == Setting::Mode;
         let old = match self.own(setting, scope) {
             Some(old) => old,
-            None if name::subject_of(scope).is_none() => self.effective(setting, scope),
+            None if is_recursive || name::subject_of(scope).is_none() => self.effective(setting, scope),
             None => return Err(Response::subject_not_found(scope)),
         };
         if setting == Setting::Config {
             self.require_changeable(scope)?;
+        }
+        if is_recursive && name::subject_of(scope).is_none() {
+            let is_inside =
+                |other: &&str| *other != scope && name::context_of(other) == name::context_of(scope);
+            for subject in self.state.scopes(setting).filter(is_inside).collect::<BTreeSet<_>>() {
+                self.require(Operation::AlterConfig, Some(subject))?;
+                batch.set(setting, subject, &Members::new());
+            }
         }
         batch.set(setting, scope, &Members::new());
         Ok(old)
@@ -44,11 +55,9 @@ impl<'a> Call<'a> {
     pub(super) fn put_config(&self, scope: &str, body: &ConfigBody, batch: &mut Batch<'a>) -> Outcome {
         self.require_alterable(scope)?;
         self.require_changeable(scope)?;
-        if let Some(alias) = body.0.get("alias").and_then(|alias| alias.as_str()) {
-            if name::subject_of(scope).is_none() {
-                let message = "Invalid configuration: alias: only a subject can have one";
-                return Err(Response::error(code::INVALID_CONFIG, message));
-            }
+        // Only a subject's alias has an effect.
+        if let Some(alias) = name::subject_of(scope).and(body.0.get("alias")).and_then(|alias| alias.as_str())
+        {
             // The alias sends other principals' writes and deletes to its target.
             let target = name::qualify(name::context_of(scope), alias);
             name::check_subject(&target)?;
@@ -58,13 +67,19 @@ impl<'a> Call<'a> {
         members.extend(body.0.clone());
         members.retain(|_, value| !value.is_null());
         batch.set(Setting::Config, scope, &members);
-        let changed = body.0.iter().filter(|(_, value)| !value.is_null());
-        let name = |name: &str| if name == LEVEL { "compatibility" } else { name }.to_owned();
-        Ok(Response::json(&changed.map(|(key, value)| (name(key), value.clone())).collect::<Members>()))
+        let name = |name: String| if name == LEVEL { "compatibility".to_owned() } else { name };
+        // The response must not reveal more than the request to a principal that may not read the configuration.
+        let may_describe = self.require(Operation::DescribeConfig, name::subject_of(scope)).is_ok();
+        members.retain(|key, _| may_describe || body.0.contains_key(key));
+        Ok(Response::json(&members.into_iter().map(|(key, value)| (name(key), value)).collect::<Members>()))
     }
 
-    pub(super) fn put_mode(&self, scope: &str, mode: &str, batch: &mut Batch<'a>) -> Outcome {
+    pub(super) fn put_mode(&self, scope: &str, mode: Option<&str>, batch: &mut Batch<'a>) -> Outcome {
         self.require_alterable(scope)?;
+        let Some(mode) = mode else {
+            batch.set(Setting::Mode, scope, &Members::new());
+            return Ok(Response::ok("{}"));
+        };
         if mode == IMPORT && self.state.mode(scope) != IMPORT && !self.query.force {
             let subjects = self.state.subjects_in(scope);
             let versions: Vec<Found<'a>> = subjects.iter().flat_map(|it| self.state.versions(it)).collect();

@@ -1,6 +1,7 @@
 //! The JSON form of a schema in responses.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use serde::{Serialize, Serializer};
 use uuid::Uuid;
@@ -17,7 +18,7 @@ use crate::state::{Found, Stored};
 #[serde(rename_all = "camelCase")]
 pub(super) struct View<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    subject: Option<&'a str>,
+    pub(super) subject: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -36,6 +37,8 @@ pub(super) struct View<'a> {
     pub(super) max_id: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) subjects: Option<Vec<&'a str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) aliases: Option<BTreeSet<&'a str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ts: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,8 +63,16 @@ impl<'a> View<'a> {
             schema: Cow::Borrowed(&content.text),
             max_id: None,
             subjects: None,
+            aliases: None,
             ts: None,
             deleted: None,
+        }
+    }
+
+    /// Adds the schema's context to the subjects of its references.
+    pub(super) fn qualify_references(&mut self, context: &str) {
+        for reference in self.references.to_mut().iter_mut().filter(|it| !it.subject.starts_with(":.")) {
+            reference.subject = name::qualify(context, &reference.subject).into_owned();
         }
     }
 
@@ -98,9 +109,7 @@ impl<'a> Call<'a> {
     fn stored_view(&self, stored: Stored<'a>) -> View<'a> {
         let mut view = View::of(&stored.entry.content);
         if self.query.qualifies_references {
-            for reference in view.references.to_mut().iter_mut().filter(|it| !it.subject.starts_with(":.")) {
-                reference.subject = name::qualify(&stored.context.name, &reference.subject).into_owned();
-            }
+            view.qualify_references(&stored.context.name);
         }
         view
     }

@@ -4,9 +4,9 @@ use ottla_schemas::{Compatibility, MAX_REFERENCES, MAX_SCHEMA_BYTES};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::MAX_BODY_BYTES;
+use super::{MAX_BODY_BYTES, coerce};
 use crate::annotations::{Annotations, Metadata, RuleSet, or_default};
-use crate::content::{Content, Reference};
+use crate::content::{Content, LATEST, Reference};
 use crate::record::Members;
 use crate::response::{Response, code};
 use crate::state::{IMPORT, LEVEL, READ_ONLY, READ_ONLY_OVERRIDE, READ_WRITE};
@@ -31,7 +31,8 @@ pub(super) fn parse(content_type: Option<&str>, body: &[u8]) -> Result<Value, Re
         let limits = format!("{} MiB or {MAX_VALUES} JSON values", MAX_BODY_BYTES >> 20);
         return Err(Response::error(code::TOO_LARGE, &format!("The body has more than {limits}.")));
     }
-    match serde_json::from_slice(body) {
+    // PowerShell begins its files with a byte order mark.
+    match serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
         Ok(object @ Value::Object(_)) => Ok(object),
         Err(error) if !body.is_empty() => {
             Err(Response::error(code::BAD_REQUEST, &format!("The body is not valid JSON: {error}")))
@@ -61,10 +62,19 @@ pub(crate) struct SchemaBody {
     pub(crate) content: std::sync::Arc<Content>,
     pub(crate) id: Option<i32>,
     pub(crate) version: Option<i32>,
+    /// Whether the version is -1, which asks for the schema to become the latest one even if an earlier version has it.
+    pub(crate) must_be_latest: bool,
+    /// Whether it asks for the tags in the latest version's text to be copied.
+    pub(crate) propagates_tags: bool,
 }
 
 impl SchemaBody {
-    pub(super) fn parse(body: Value) -> Result<SchemaBody, Response> {
+    /// Whether it has neither a text nor annotations.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.content.text.trim().is_empty() && self.content.annotations.is_absent()
+    }
+
+    pub(super) fn parse(mut body: Value) -> Result<SchemaBody, Response> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
         struct Read {
@@ -84,6 +94,8 @@ impl SchemaBody {
                 )));
             }
         }
+        coerce::schema_body(&mut body);
+        let propagates_tags = body["propagateSchemaTags"] == true;
         let read: Read = serde_json::from_value(body).map_err(Response::invalid_schema)?;
         let annotations = Annotations { metadata: read.metadata, rule_set: read.rule_set };
         let (schema_type, text) = (read.schema_type.unwrap_or_default(), read.schema.unwrap_or_default());
@@ -99,9 +111,14 @@ impl SchemaBody {
         }
         check_references(&content.references).map_err(Response::invalid_schema)?;
         content.annotations.rule_set.as_deref().map_or(Ok(()), check_rules)?;
-        // Clients send 0 and -1 for none.
-        let (id, version) = (read.id.filter(|id| *id > 0), read.version.filter(|version| *version > 0));
-        Ok(SchemaBody { content: content.into(), id, version })
+        Ok(SchemaBody {
+            content: content.into(),
+            // Clients send 0 and -1 for none.
+            id: read.id.filter(|id| *id > 0),
+            version: read.version.filter(|version| *version > 0),
+            must_be_latest: read.version == Some(LATEST),
+            propagates_tags,
+        })
     }
 }
 
@@ -109,18 +126,11 @@ fn check_references(references: &[Reference]) -> Result<(), String> {
     if references.len() > MAX_REFERENCES {
         return Err(format!("it has more than {MAX_REFERENCES} references"));
     }
-    let mut by_name = foldhash::HashMap::default();
-    for reference @ Reference { name, subject, version } in references {
-        if name.is_empty() || subject.is_empty() || (*version < 1 && *version != -1) {
-            return Err(
-                "a reference needs a name, a subject, and a version that is positive or -1".to_owned()
-            );
-        }
-        if by_name.insert(name, reference).is_some_and(|other| other != reference) {
-            return Err(format!("two different references are named {name}"));
-        }
+    let is_valid = |it: &Reference| !it.subject.is_empty() && (it.version > 0 || it.version == LATEST);
+    match references.iter().all(is_valid) {
+        true => Ok(()),
+        false => Err("a reference needs a subject, and a version that is positive or -1".to_owned()),
     }
-    Ok(())
 }
 
 fn check_rules(rules: &RuleSet) -> Result<(), Response> {
@@ -132,63 +142,61 @@ fn check_rules(rules: &RuleSet) -> Result<(), Response> {
 pub(crate) struct ConfigBody(pub(crate) Members);
 
 impl ConfigBody {
-    pub(super) fn parse(body: Value) -> Result<ConfigBody, Response> {
+    pub(super) fn parse(mut body: Value) -> Result<ConfigBody, Response> {
         if body.to_string().len() > MAX_CONFIG_BYTES {
             let message = format!("The configuration is larger than {} KiB.", MAX_CONFIG_BYTES >> 10);
             return Err(Response::error(code::TOO_LARGE, &message));
         }
+        coerce::config_body(&mut body);
         let mut members = Members::new();
+        members.extend(level(&body)?.map(|level| (LEVEL.to_owned(), level)));
         for (name, value) in body.as_object().into_iter().flatten() {
-            let name = if name == "compatibility" { LEVEL } else { name };
-            // Go clients send an empty level with a change of another member.
-            if name == LEVEL && (*value == "" || (value.is_null() && members.contains_key(LEVEL))) {
-                continue;
-            }
-            let value = if value.is_null() { Value::Null } else { config_member(name, value)? };
-            members.insert(name.to_owned(), value);
+            members.extend(config_member(name, value)?.map(|value| (name.clone(), value)));
         }
-        match members.is_empty() {
-            true => Err(invalid_level()),
-            false => Ok(ConfigBody(members)),
-        }
+        Ok(ConfigBody(members))
     }
 }
 
-/// Returns a member of a configuration in the form that is stored.
-fn config_member(name: &str, value: &Value) -> Result<Value, Response> {
+/// Returns the new compatibility level, or `null` to remove it. A configuration that was fetched and changed also has the old
+/// level, under its stored name.
+fn level(body: &Value) -> Result<Option<Value>, Response> {
+    let parse = |value: &Value| Some(Value::from(value.as_str()?.parse::<Compatibility>().ok()?.to_string()));
+    let fetched = parse(&body[LEVEL]);
+    match body.get("compatibility") {
+        Some(Value::Null) => Ok(fetched.or(Some(Value::Null))),
+        // Go clients send an empty level with a change of another member.
+        Some(level) if *level != "" => parse(level).map(Some).ok_or_else(invalid_level),
+        _ => Ok(fetched),
+    }
+}
+
+/// Returns a member of a configuration in the form that is stored, or `None` for an unknown one.
+fn config_member(name: &str, value: &Value) -> Result<Option<Value>, Response> {
     let invalid = |why: &dyn std::fmt::Display| {
         Response::error(code::INVALID_CONFIG, &format!("Invalid configuration: {name}: {why}"))
     };
-    match (name, value) {
-        (LEVEL, _) => {
-            let level = value.as_str().and_then(|it| it.parse::<Compatibility>().ok());
-            Ok(level.ok_or_else(invalid_level)?.to_string().into())
-        }
-        ("compatibilityPolicy", _) => match value.as_str().map(str::to_ascii_uppercase) {
+    let convert: &dyn Fn() -> Result<Value, Response> = match name {
+        "compatibilityPolicy" => &|| match value.as_str().map(str::to_ascii_uppercase) {
             Some(policy) if policy == "STRICT" || policy == "LENIENT" => Ok(policy.into()),
             _ => Err(invalid(&"it must be STRICT or LENIENT")),
         },
-        ("alias" | "compatibilityGroup", Value::String(text)) if text.is_empty() => Ok(Value::Null),
-        ("alias" | "compatibilityGroup", Value::String(_))
-        | ("normalize" | "validateNewSchemas", Value::Bool(_))
-        | ("validateFields", Value::Bool(false))
-        | ("validateRules", Value::Bool(true)) => Ok(value.clone()),
-        ("alias" | "compatibilityGroup", _) => Err(invalid(&"it must be a string")),
-        ("normalize" | "validateNewSchemas", _) => Err(invalid(&"it must be true or false")),
-        ("validateFields", _) => {
-            Err(invalid(&"only false is supported; reserved field names are not checked"))
+        "alias" | "aliasForDeks" | "compatibilityGroup" => {
+            &|| value.as_str().map(Value::from).ok_or_else(|| invalid(&"it must be a string"))
         }
-        ("validateRules", _) => Err(invalid(&"only true is supported; the form of rules is always checked")),
-        ("defaultMetadata" | "overrideMetadata", _) => {
-            Metadata::deserialize(value).and_then(serde_json::to_value).map_err(|error| invalid(&error))
+        "normalize" | "validateNewSchemas" | "validateFields" | "validateRules" => {
+            &|| value.as_bool().map(Value::from).ok_or_else(|| invalid(&"it must be true or false"))
         }
-        ("defaultRuleSet" | "overrideRuleSet", _) => {
+        "defaultMetadata" | "overrideMetadata" => {
+            &|| Metadata::deserialize(value).and_then(serde_json::to_value).map_err(|error| invalid(&error))
+        }
+        "defaultRuleSet" | "overrideRuleSet" => &|| {
             let rules = RuleSet::deserialize(value).map_err(|error| invalid(&error))?;
             check_rules(&rules)?;
             serde_json::to_value(rules).map_err(|error| invalid(&error))
-        }
-        _ => Err(invalid(&"this member is not supported")),
-    }
+        },
+        _ => return Ok(None),
+    };
+    if value.is_null() || *value == "" { Ok(Some(Value::Null)) } else { convert().map(Some) }
 }
 
 fn invalid_level() -> Response {
@@ -197,10 +205,13 @@ fn invalid_level() -> Response {
     Response::error(code::INVALID_CONFIG, message)
 }
 
-pub(super) fn mode(body: &Value) -> Result<&'static str, Response> {
+pub(super) fn mode(body: &Value) -> Result<Option<&'static str>, Response> {
+    if body.get("mode").is_some_and(Value::is_null) {
+        return Ok(None);
+    }
     let modes = [READ_WRITE, READ_ONLY, READ_ONLY_OVERRIDE, IMPORT];
     let given = body["mode"].as_str().unwrap_or_default();
-    modes.into_iter().find(|mode| mode.eq_ignore_ascii_case(given)).ok_or_else(|| {
+    modes.into_iter().find(|mode| mode.eq_ignore_ascii_case(given)).map(Some).ok_or_else(|| {
         Response::error(code::INVALID_MODE, &format!("Invalid mode. Valid values are {}.", modes.join(", ")))
     })
 }

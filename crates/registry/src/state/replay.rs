@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_schemas::Compatibility;
 
 use super::{Change, Context, Deleted, Entry, LEVEL, Rival, State, Version};
+use crate::content::LATEST;
 use crate::name::{self, DEFAULT_CONTEXT, Place};
 use crate::record::{self, Key, Members, SchemaValue, Setting};
 
@@ -173,6 +174,7 @@ impl State {
             self.remove(place);
             self.note_target(place);
         }
+        self.note_target(&Place::new(&place.subject, LATEST));
         let was_skipped = self.skipped.remove(place).is_some();
         let serial = self.serial;
         let context = self.context_mut(context);
@@ -221,6 +223,7 @@ impl State {
             self.changes.push(Change::Removed(context.name.clone(), id, entry.content, entry.serial));
         }
         self.note_target(place);
+        self.note_target(&Place::new(&place.subject, LATEST));
         Some(())
     }
 
@@ -231,6 +234,7 @@ impl State {
     }
 
     fn delete_subject(&mut self, subject: &str, last: i64) {
+        self.note_target(&Place::new(subject, LATEST));
         let context = self.contexts.get_mut(name::context_of(subject));
         for (number, version) in context.and_then(|it| it.subjects.get_mut(subject)).into_iter().flatten() {
             if i64::from(*number) <= last {
@@ -249,12 +253,6 @@ impl State {
             Setting::Mode if text("mode").is_none_or(str::is_empty) => return Err("it has no mode".into()),
             Setting::Config if text(LEVEL).is_some_and(|it| it.parse::<Compatibility>().is_err()) => {
                 return Err("its compatibility level is unknown".into());
-            }
-            Setting::Config if members.get("validateFields").is_some_and(|it| *it == true) => {
-                tracing::warn!(
-                    "the schema registry's configuration of {scope:?} sets validateFields, which is not supported; \
-                     reserved field names are not checked"
-                );
             }
             _ => {}
         }

@@ -150,3 +150,18 @@ fn a_writer_cannot_reach_other_subjects() {
     rig.run(&[("PUT /config/own", json!({ "alias": "secret" }), ok!({}))]);
     rig.run_as(&grants, &[("GET /subjects/own/versions/1", NONE, error(40301))]);
 }
+
+#[test]
+fn a_search_in_other_contexts_reveals_nothing_and_yields_no_other_schema() {
+    let mut rig = rig();
+    rig.run(&[("POST /subjects/:.c:only/versions", avro("z"), ok!({ "id": 2 }))]);
+    rig.run_as(
+        &Grants(&[(Read, "only"), (Read, "base")]),
+        &[
+            ("GET /subjects/only/versions/1", NONE, error(40401)),
+            ("POST /subjects/only", avro("z"), error(40401)),
+            ("GET /schemas/ids/2?subject=only", NONE, error(40301)),
+        ],
+    );
+    rig.run_as(&Grants(&[(Read, "*")]), &[("GET /schemas/ids/5", NONE, ok!({ "subject": null }))]);
+}

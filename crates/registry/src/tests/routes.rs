@@ -46,7 +46,6 @@ fn malformed_requests_are_refused() {
     Rig::new().run(&[
         ("GET /", NONE, Text("{}".into())),
         ("GET /schemas/types", NONE, ok!(["JSON", "PROTOBUF", "AVRO"])),
-        ("GET /v1/metadata/id", NONE, error(404)),
         ("GET /associations/resources/-/orders?resourceType=topic", NONE, error(404)),
         ("GET /schemas/ids/x", NONE, Error(404, "HTTP 404 Not Found")),
         ("GET /contexts/.c/subjects/s/versions/1/schema/more", NONE, error(404)),
@@ -55,7 +54,6 @@ fn malformed_requests_are_refused() {
         ("GET /subjects/%ff/versions", NONE, error(400)),
         ("GET /subjects/%f/versions", NONE, error(400)),
         ("GET /subjects?limit=many", NONE, error(400)),
-        ("GET /schemas?aliases=true", NONE, error(422)),
         (
             "GET /subjects/s/versions/0",
             NONE,
@@ -112,7 +110,11 @@ fn versions_are_registered_and_read() {
         ("POST /subjects/s", avro("a"), ok!({ "subject": "s", "version": 1, "id": 1 })),
         ("POST /subjects/s", avro("b"), error(40403)),
         ("POST /subjects/s", json!({ "schema": "{" }), error(42201)),
-        ("GET /schemas/ids/1", NONE, ok!({ "schema": record("a"), "maxId": null, "subject": null })),
+        (
+            "GET /schemas/ids/1",
+            NONE,
+            ok!({ "schema": record("a"), "maxId": null, "subject": "s", "version": 1 }),
+        ),
         (
             "GET /schemas/ids/1?fetchMaxId=true&includeSubjects=true",
             NONE,
@@ -269,7 +271,7 @@ fn configurations_are_inherited() {
         ("GET /config/s", NONE, error(40408)),
         ("DELETE /config/s", NONE, error(40401)),
         ("PUT /config", level("sideways"), Error(42203, "Invalid compatibility level")),
-        ("PUT /config", json!({}), error(42203)),
+        ("PUT /config", json!({}), Text("{}".into())),
         ("PUT /config/", level("full"), Text(r#"{"compatibility":"FULL"}"#.into())),
         ("GET /config/s?defaultToGlobal=true", NONE, is("FULL")),
         ("GET /config/:.c:s?defaultToGlobal=true", NONE, is("BACKWARD")),
@@ -293,14 +295,8 @@ fn configurations_are_inherited() {
         ("GET /config/:.c:s", NONE, is("NONE")),
         ("DELETE /config", NONE, is("FULL")),
         ("GET /config", NONE, is("FORWARD")),
-        ("PUT /config", json!({ "validateFields": true }), Error(42203, "validateFields")),
-        (
-            "PUT /config",
-            json!({ "compatibility": "NONE", "aliasForDeks": "x" }),
-            Error(42203, "not supported"),
-        ),
+        ("PUT /config", json!({ "validateFields": "perhaps" }), Error(42203, "validateFields")),
         ("PUT /config", json!({ "compatibilityPolicy": "LAX" }), error(42203)),
-        ("PUT /config", json!({ "alias": "s" }), error(42203)),
         ("PUT /config/__ottla_highest_id", level("NONE"), error(42208)),
     ]);
 }

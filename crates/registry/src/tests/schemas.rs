@@ -249,7 +249,7 @@ fn metadata_and_rules_are_content() {
         ),
         ("GET /subjects/s/metadata?key=owner&value=ann", NONE, ok!({ "version": 4 })),
         ("GET /subjects/s/metadata?key=owner&value=ann&key=x&value=y", NONE, error(40403)),
-        ("GET /subjects/s/metadata?key=owner", NONE, error(400)),
+        ("GET /subjects/s/metadata?key=owner", NONE, ok!({ "version": 5 })),
         ("GET /schemas?ruleType=ENCRYPT", NONE, ok!([{ "id": 3 }, { "id": 4 }])),
         ("POST /subjects/s/versions", rules(json!([rule, rule])), error(42210)),
         (
@@ -291,7 +291,15 @@ fn configured_metadata_is_merged() {
             ok!({ "id": 3, "metadata": properties(json!({ "a": "default", "b": "own", "c": "override" })) }),
         ),
         ("POST /subjects/s/versions", own, ok!({ "version": 3 })),
-        ("POST /subjects/n/versions", numbered("a", "2"), error(42201)),
+        (
+            "POST /subjects/m/versions",
+            numbered("a", "7"),
+            ok!({ "metadata": numbered("a", "1")["metadata"] }),
+        ),
+        ("POST /subjects/m/versions", numbered("a", "7"), ok!({ "version": 1 })),
+        ("POST /subjects/plain/versions", avro("a"), ok!({ "id": 1 })),
+        ("POST /subjects/plain", numbered("a", "1"), ok!({ "id": 1 })),
+        ("POST /subjects/plain", numbered("a", "2"), error(40403)),
         (
             "POST /subjects/n/versions",
             numbered("a", "0"),

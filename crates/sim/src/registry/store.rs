@@ -92,8 +92,9 @@ impl World {
         let store = &mut self.nodes[node].store;
         let is_by_id = pending.request.access() == Access::ReadById;
         let known = is_by_id
-            .then(|| decide(&store.registry, &pending.request).response)
-            .filter(|it| it.status == 200);
+            .then(|| decide(&store.registry, &pending.request))
+            .filter(|it| it.response.status == 200 && !it.needs_barrier)
+            .map(|it| it.response);
         let lease_left_ms = store.protocol.lease_end_ms().saturating_sub(self.now);
         if let Some(response) = known.as_ref().filter(|_| lease_left_ms > 0) {
             let is_stale = store.protocol.is_stale();

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use ottla_records::{BatchBuilder, Compression, Decompressor, Entry, EntryError, NewRecord};
 use ottla_registry::consistency::{Failure, Position, Proposal, Reply, digest};
 use ottla_registry::{Authorizer, Decision, Registry, Request, Response};
-use ottla_schemas::Compatibility;
 
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::AppendCondition;
@@ -27,8 +26,8 @@ pub(super) struct Prepared {
 }
 
 impl LocalCopy {
-    pub(super) fn new(default_level: Compatibility) -> LocalCopy {
-        LocalCopy { registry: Registry::new(default_level), position: Position::START }
+    pub(super) fn new(registry: Registry) -> LocalCopy {
+        LocalCopy { registry, position: Position::START }
     }
 
     pub(super) fn prepare(&self, request: &Request, authorizer: &dyn Authorizer) -> Prepared {
@@ -127,7 +126,8 @@ mod tests {
         for base_offset in [0, 1] {
             let mut builder = BatchBuilder::new(base_offset);
             builder.append(&NewRecord::new(0, Some(key), None));
-            let reply = LocalCopy::new(Compatibility::None).apply(&builder.build());
+            let reply =
+                LocalCopy::new(Registry::new(ottla_schemas::Compatibility::None)).apply(&builder.build());
             let Reply::Applied { first_batch, .. } = reply else { panic!("{reply:?}") };
             assert_eq!(first_batch == Some(digest([(key, None)])), base_offset == 0);
         }

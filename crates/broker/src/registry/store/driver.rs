@@ -220,7 +220,7 @@ impl Driver {
                 }
                 (Call::Apply(bytes), _) => change(&store, move |copy| copy.apply(&bytes)).await,
                 (Call::Reset(position), _) => {
-                    let empty = LocalCopy { position, ..LocalCopy::new(store.settings.default_level) };
+                    let empty = LocalCopy { position, ..store.settings.empty_copy(&store.replicas) };
                     let reset = move |copy: &mut LocalCopy| {
                         *copy = empty;
                         Reply::Applied { position, first_batch: None }

@@ -276,7 +276,8 @@ fn batch(key: &str, value: &str) -> Vec<u8> {
 
 #[test]
 fn an_unreadable_batch_is_refused_with_its_offset_and_a_remedy() {
-    let (mut copy, mut bytes) = (LocalCopy::new(Compatibility::Backward), batch("key", "value"));
+    let (mut copy, mut bytes) =
+        (LocalCopy::new(Registry::new(Compatibility::Backward)), batch("key", "value"));
     *bytes.last_mut().unwrap() ^= 1;
     let Reply::Refused(Failure { message, .. }) = copy.apply(&bytes) else { panic!("it was not refused") };
     assert!(message.contains("offset 0") && message.contains("tombstone"), "{message}");
