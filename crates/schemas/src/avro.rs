@@ -9,12 +9,15 @@
 mod check;
 mod compare;
 mod decode;
+mod defaults;
 mod encode;
+mod link;
 mod logical;
 mod parse;
 mod print;
 #[cfg(test)]
 mod tests;
+mod text;
 mod validate;
 
 use std::collections::HashMap;
@@ -23,17 +26,24 @@ use serde_json::Value;
 
 use logical::{Decimal, Time};
 
+#[derive(Default)]
 pub(super) struct Schema {
     types: Vec<Type>,
     /// One entry for each of `types`.
     notes: Vec<Notes>,
     /// The latest definition of each full name.
     names: HashMap<String, usize>,
+    /// For each repeated definition of a name, the first one. It is empty if any two of them disagree.
+    repeats: HashMap<usize, usize>,
     /// The types before this index come from references.
     first_own: usize,
     root: usize,
-    /// The first malformed attribute that the parser ignored.
+    /// Whether the schema's own text uses a name before its definition.
+    uses_later_names: bool,
+    /// The first fault that the parser ignored, and that a new schema must not have.
     flaw: Option<String>,
+    /// The first thing that Avro's Java parser allows, but the specification does not.
+    leniency: Option<String>,
 }
 
 enum Type {

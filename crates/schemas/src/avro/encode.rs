@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::logical::{Decimal, Time};
+use super::text::{NON_FINITE, quoted_float};
 use super::{Field, Schema, Type};
 use crate::limits::{Budget, Mismatch, deeper};
 use crate::schema::check_size;
@@ -119,7 +120,15 @@ impl Writer<'_> {
         for field in fields {
             let written = match (object.get(&field.name), &field.default) {
                 (Some(value), _) => self.value(field.ty, value, place),
-                (None, Some(default)) => self.value(field.ty, default, Place { is_default: true, ..place }),
+                (None, Some(default)) => {
+                    self.budget.spend(default.as_str().map_or(0, str::len) / ITEMS_PER_STEP)?;
+                    let number = self.schema.unquoted_default(field.ty, default);
+                    self.value(
+                        field.ty,
+                        number.as_ref().unwrap_or(default),
+                        Place { is_default: true, ..place },
+                    )
+                }
                 (None, None) => return Err(format!("the field \"{}\" is missing", field.name).into()),
             };
             written.map_err(|error| error.inside(&field.name))?;
@@ -188,12 +197,8 @@ fn to_integer(value: &Value, time: Option<Time>) -> Result<i64, String> {
 }
 
 fn to_float(value: &Value) -> Result<f64, String> {
-    match value.as_str() {
-        Some("NaN") => Ok(f64::NAN),
-        Some("Infinity") => Ok(f64::INFINITY),
-        Some("-Infinity") => Ok(f64::NEG_INFINITY),
-        _ => value.as_f64().ok_or_else(|| "expected a number".to_owned()),
-    }
+    let text = value.as_str().filter(|text| NON_FINITE.contains(text));
+    text.map_or(value.as_f64(), quoted_float).ok_or_else(|| "expected a number".to_owned())
 }
 
 fn to_bytes(value: &Value, decimal: Option<Decimal>, size: Option<usize>) -> Result<Vec<u8>, String> {

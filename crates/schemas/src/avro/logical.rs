@@ -4,6 +4,8 @@ use num_bigint::{BigInt, Sign};
 use prost_types::Timestamp;
 use serde_json::{Map, Value};
 
+use super::Type;
+
 /// The most digits of a decimal. Converting one takes quadratic time.
 const MAX_DIGITS: usize = 300;
 /// The most bytes of a decimal: enough for [`MAX_DIGITS`].
@@ -14,6 +16,24 @@ const PRINTABLE_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_4
 
 fn logical_type(object: &Map<String, Value>) -> Option<&str> {
     object.get("logicalType")?.as_str()
+}
+
+/// Returns the attributes that a normalized text has before the other properties, if the logical type is valid.
+pub(super) fn leading_attributes(ty: &Type, logical_type: &str) -> &'static [&'static str] {
+    let unit = logical_type.strip_prefix("local-").unwrap_or(logical_type).strip_prefix("timestamp-");
+    match (ty, logical_type) {
+        (Type::Bytes(Some(decimal)) | Type::Fixed { decimal: Some(decimal), .. }, _) => match decimal.scale {
+            0 => &["logicalType", "precision"],
+            _ => &["logicalType", "precision", "scale"],
+        },
+        (Type::Int(_), "date" | "time-millis")
+        | (Type::Long(_), "time-micros")
+        | (Type::Bytes(_), "big-decimal")
+        | (Type::String | Type::Fixed { size: 16, .. }, "uuid")
+        | (Type::Fixed { size: 12, .. }, "duration") => &["logicalType"],
+        (Type::Long(_), _) if matches!(unit, Some("millis" | "micros" | "nanos")) => &["logicalType"],
+        _ => &[],
+    }
 }
 
 #[derive(Clone, Copy)]

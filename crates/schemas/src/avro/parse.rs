@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Value};
 
 use super::logical::{Decimal, Time};
+use super::text::parse_text;
 use super::{Field, Notes, Schema, Type, qualified, split};
-use crate::json_text::without_comments;
 use crate::limits::MAX_NAME_BYTES;
-use crate::schema::{Import, parse_json};
+use crate::schema::Import;
 
 type Object = Map<String, Value>;
 
@@ -19,43 +19,70 @@ const OF_FIELDS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliase
 
 impl Schema {
     pub(crate) fn parse(text: &str, imports: &[Import]) -> Result<Schema, String> {
-        let mut schema = Schema {
-            types: Vec::new(),
-            notes: Vec::new(),
-            names: HashMap::new(),
-            first_own: 0,
-            root: 0,
-            flaw: None,
-        };
+        let mut schema = Schema::default();
         for Import { name, text } in imports {
             schema.add_text(text).map_err(|why| format!("in its reference {name}: {why}"))?;
         }
-        (schema.first_own, schema.flaw) = (schema.types.len(), None);
+        schema.first_own = schema.types.len();
+        schema.flaw = None;
+        schema.leniency = None;
         schema.root = schema.add_text(text)?;
+        schema.merge_definitions();
+        schema.lay_out();
         Ok(schema)
     }
 
     fn add_text(&mut self, text: &str) -> Result<usize, String> {
-        // Avro's Java parser allows comments.
-        let json = parse_json(text).or_else(|why| parse_json(&without_comments(text)).map_err(|_| why))?;
-        self.add_json(&json, "")
+        let (json, is_strict) = parse_text(text)?;
+        if !is_strict {
+            self.leniency = Some("its text is not strict JSON; it may have a comment".to_owned());
+        }
+        let start = self.types.len();
+        let mut parser = Parser { schema: self, later_names: Vec::new() };
+        let root = parser.add_json(&json, "")?;
+        let mut targets = HashMap::new();
+        for LaterName { placeholder, name, namespace } in parser.later_names {
+            let target = self.names.get(&qualified(name, namespace));
+            let undefined = || format!("the type {name} is not defined; define it, or add a reference");
+            targets.insert(placeholder, *target.ok_or_else(undefined)?);
+            self.leniency.get_or_insert_with(|| format!("the type {name} is used before its definition"));
+        }
+        self.uses_later_names = !targets.is_empty();
+        self.redirect(start, &targets);
+        Ok(root)
     }
+}
 
+/// Adds the types of one text to a schema.
+struct Parser<'a, 's> {
+    schema: &'s mut Schema,
+    later_names: Vec<LaterName<'a>>,
+}
+
+/// A use of a name that is not defined yet. It is looked up again at the end of the text.
+struct LaterName<'a> {
+    /// The type that stands in for it until then.
+    placeholder: usize,
+    name: &'a str,
+    namespace: &'a str,
+}
+
+impl<'a> Parser<'a, '_> {
     fn add(&mut self, ty: Type, notes: Notes) -> usize {
-        self.types.push(ty);
-        self.notes.push(notes);
-        self.types.len() - 1
+        self.schema.types.push(ty);
+        self.schema.notes.push(notes);
+        self.schema.types.len() - 1
     }
 
-    fn add_json(&mut self, json: &Value, namespace: &str) -> Result<usize, String> {
+    fn add_json(&mut self, json: &'a Value, namespace: &'a str) -> Result<usize, String> {
         match json {
-            Value::String(name) => self.by_name(name, &Map::new(), namespace),
+            Value::String(name) => Ok(self.by_name(name, &Map::new(), namespace)),
             Value::Array(branches) => {
                 let mut indexes = Vec::with_capacity(branches.len());
                 for branch in branches {
                     indexes.push(self.add_json(branch, namespace)?);
                 }
-                if indexes.iter().any(|branch| matches!(self.types[*branch], Type::Union(_))) {
+                if indexes.iter().any(|branch| matches!(self.schema.types[*branch], Type::Union(_))) {
                     return Err("a union directly contains another union".to_owned());
                 }
                 Ok(self.add(Type::Union(indexes), Notes::default()))
@@ -63,7 +90,7 @@ impl Schema {
             Value::Object(object) => match required(object, "type")? {
                 Value::String(kind) => self.complex(kind, object, namespace),
                 nested => {
-                    self.flaw.get_or_insert_with(|| {
+                    self.schema.flaw.get_or_insert_with(|| {
                         "the \"type\" of a type must be a string; remove the object around the inner type"
                             .to_owned()
                     });
@@ -74,7 +101,7 @@ impl Schema {
         }
     }
 
-    fn by_name(&mut self, name: &str, object: &Object, namespace: &str) -> Result<usize, String> {
+    fn by_name(&mut self, name: &'a str, object: &Object, namespace: &'a str) -> usize {
         let ty = match name {
             "null" => Type::Null,
             "boolean" => Type::Boolean,
@@ -85,28 +112,28 @@ impl Schema {
             "bytes" => Type::Bytes(Decimal::of(object)),
             "string" => Type::String,
             _ => {
-                let found = self.names.get(&qualified(name, namespace)).or_else(|| self.names.get(name));
-                return found.copied().ok_or_else(|| {
-                    format!(
-                        "the type {name} is not defined; define it before its first use, or add a reference"
-                    )
-                });
+                let names = &self.schema.names;
+                if let Some(found) = names.get(&qualified(name, namespace)).or_else(|| names.get(name)) {
+                    return *found;
+                }
+                self.later_names.push(LaterName { placeholder: self.schema.types.len(), name, namespace });
+                Type::Null
             }
         };
-        Ok(self.add(ty, properties(object, &OF_TYPES)))
+        self.add(ty, properties(object, &OF_TYPES))
     }
 
-    fn complex(&mut self, kind: &str, object: &Object, namespace: &str) -> Result<usize, String> {
+    fn complex(&mut self, kind: &'a str, object: &'a Object, namespace: &'a str) -> Result<usize, String> {
         let ty = match kind {
             "array" => Type::Array(self.add_json(required(object, "items")?, namespace)?),
             "map" => Type::Map(self.add_json(required(object, "values")?, namespace)?),
             "record" | "error" | "enum" | "fixed" => return self.define(kind, object, namespace),
-            name => return self.by_name(name, object, namespace),
+            name => return Ok(self.by_name(name, object, namespace)),
         };
         Ok(self.add(ty, properties(object, &OF_TYPES)))
     }
 
-    fn define(&mut self, kind: &str, object: &Object, namespace: &str) -> Result<usize, String> {
+    fn define(&mut self, kind: &'a str, object: &'a Object, namespace: &'a str) -> Result<usize, String> {
         let written = name_of(object)?;
         let namespace = object.get("namespace").and_then(Value::as_str).unwrap_or(namespace);
         let (name, namespace) = (qualified(written, namespace), split(written, namespace).0);
@@ -119,15 +146,12 @@ impl Schema {
             notes.properties.retain(|(key, _)| key != "default");
             notes.choice = object.get("default").and_then(Value::as_str).map(str::to_owned);
         }
-        // The name is defined before the fields, which may refer to it. Until they are known, the record counts as
-        // endless: a record that contains itself is either that, or takes at least one byte.
-        let index = self.types.len();
-        let endless = vec![index, index];
-        self.add(Type::Record { name: String::new(), fields: Vec::new(), layout: endless.clone() }, notes);
-        self.names.insert(name.clone(), index);
+        // The name is defined before the fields, which may refer to it.
+        let index = self.add(Type::Null, notes);
+        self.schema.names.insert(name.clone(), index);
         let list =
             |key| required(object, key)?.as_array().ok_or_else(|| format!("\"{key}\" is not an array"));
-        self.types[index] = match kind {
+        self.schema.types[index] = match kind {
             "fixed" => {
                 let size = required(object, "size")?.as_u64().and_then(|size| usize::try_from(size).ok());
                 let size = size.ok_or_else(|| format!("the size of {name} is not a number of bytes"))?;
@@ -143,24 +167,13 @@ impl Schema {
                 for field in list("fields")? {
                     fields.push(self.field(field, namespace)?);
                 }
-                let layout: Vec<usize> = fields.iter().filter_map(|field| self.content(field.ty)).collect();
-                Type::Record { name, fields, layout: if layout == [index] { endless } else { layout } }
+                Type::Record { name, fields, layout: Vec::new() }
             }
         };
         Ok(index)
     }
 
-    /// Returns the innermost type with the same encoding, or `None` if that takes no bytes.
-    fn content(&self, mut ty: usize) -> Option<usize> {
-        while let Type::Record { layout, .. } = &self.types[ty]
-            && let [only] = layout[..]
-        {
-            ty = only;
-        }
-        Some(ty).filter(|ty| !self.types[*ty].is_empty())
-    }
-
-    fn field(&mut self, field: &Value, namespace: &str) -> Result<Field, String> {
+    fn field(&mut self, field: &'a Value, namespace: &'a str) -> Result<Field, String> {
         let field = field.as_object().ok_or("a field is not an object")?;
         let name = name_of(field)?.to_owned();
         let ty = self.add_json(required(field, "type")?, namespace)?;
@@ -176,7 +189,7 @@ impl Schema {
             None | Some(Value::Null) => &[][..],
             Some(Value::Array(aliases)) if aliases.iter().all(Value::is_string) => aliases,
             Some(_) => {
-                self.flaw.get_or_insert_with(|| {
+                self.schema.flaw.get_or_insert_with(|| {
                     format!("the aliases of {} must be an array of strings", object["name"])
                 });
                 &[]

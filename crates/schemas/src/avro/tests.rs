@@ -2,6 +2,8 @@
 
 mod compare;
 mod generated;
+mod lenient;
+mod stored;
 mod text;
 
 use serde_json::json;
@@ -31,6 +33,7 @@ const JSON: &str = concat!(
     r#""at":"2030-01-31T12:00:00.123456Z"}"#
 );
 const LIST: &str = r#"{"type": "record", "name": "L", "fields": [{"name": "next", "type": ["null", "L"]}]}"#;
+const COLOR: &str = r#"{"type":"enum","name":"Color","symbols":["RED","BLUE"]}"#;
 
 fn codec(schema: &str) -> Schema {
     Schema::parse(Avro, schema, &[]).unwrap()
@@ -152,6 +155,21 @@ fn validation_accepts_exactly_one_value() {
 fn validation_does_not_allocate() {
     let (order, bytes) = (codec(ORDER), hex(BYTES));
     assert_eq!(allocation_counter::measure(|| order.validate(&bytes).unwrap()).count_total, 0);
+}
+
+/// Returns a record whose fields `f0`, `f1` and so on have these types, each optionally followed by more attributes.
+fn record(name: &str, types: &[&str]) -> String {
+    let fields = types.iter().enumerate().map(|(index, ty)| format!(r#"{{"name":"f{index}","type":{ty}}}"#));
+    let (namespace, simple) = super::split(name, "");
+    let namespace =
+        if namespace.is_empty() { String::new() } else { format!(r#","namespace":"{namespace}""#) };
+    let fields = fields.collect::<Vec<_>>().join(",");
+    format!(r#"{{"type":"record","name":"{simple}"{namespace},"fields":[{fields}]}}"#)
+}
+
+/// Adds attributes to the end of a type.
+fn with(ty: &str, attributes: &str) -> String {
+    format!("{},{attributes}}}", &ty[..ty.len() - 1])
 }
 
 /// Returns a union of records, each of which has fields of the one before it.

@@ -250,6 +250,7 @@ fn a_compatible_reader_reads_all_data_of_the_writer() {
         let (parsed_reader, parsed_writer) = (codec(&reader.to_string()), codec(&writer.to_string()));
         assert_eq!(parsed_writer.check_new(), Ok(()), "seed {seed}");
         assert_prints_stably(&parsed_writer, &[]);
+        assert_eq!(codec(&parsed_writer.normalized()).identity(), parsed_writer.identity(), "seed {seed}");
         assert_eq!(broken_rules(&codec(&parsed_writer.normalized()), &parsed_writer), [""; 0], "seed {seed}");
 
         let (reader_names, writer_names, mut random) =

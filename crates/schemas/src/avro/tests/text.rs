@@ -28,10 +28,13 @@ fn attributes_have_one_order() {
         r#""z":1,"a":{"n":1,"m":2},"aliases":["x.Old","Older"]}"#
     );
     prints(text, canonical);
-    let sorted = canonical.replace(r#"["k","j"],"y":1,"b":2"#, r#"["j","k"],"b":2,"y":1"#).replace(
-        r#""z":1,"a":{"n":1,"m":2},"aliases":["x.Old","Older"]"#,
-        r#""a":{"n":1,"m":2},"z":1,"aliases":["Older","x.Old"]"#,
-    );
+    let sorted = canonical
+        .replace(r#"["k","j"],"y":1,"b":2"#, r#"["j","k"],"b":2,"y":1"#)
+        .replace(
+            r#""z":1,"a":{"n":1,"m":2},"aliases":["x.Old","Older"]"#,
+            r#""a":{"m":2,"n":1},"z":1,"aliases":["Older","x.Old"]"#,
+        )
+        .replace("error", "record");
     assert_eq!(codec(text).normalized(), sorted);
 }
 
@@ -126,7 +129,7 @@ fn a_default_must_fit_its_type() {
         (r#""bytes""#, r#""\u00ff""#, "0"),
         (r#""boolean""#, "true", r#""true""#),
         (r#"["null","int"]"#, "1", r#""null""#),
-        (r#"{"type":"enum","name":"E","symbols":["A"]}"#, r#""A""#, r#""B""#),
+        (r#"{"type":"enum","name":"E","symbols":["A"]}"#, r#""A""#, "0"),
         (r#"{"type":"array","items":"int"}"#, "[1]", "[1,null]"),
         (r#"{"type":"map","values":"int"}"#, r#"{"a":1}"#, r#"{"a":""}"#),
         (record, r#"{"x":1}"#, r#"{"y":1}"#),
