@@ -11,12 +11,15 @@ mod built_in;
 mod compare;
 mod decode;
 mod descriptor;
+mod imports;
 mod indexes;
 mod normalize;
 mod options;
 mod parse;
 mod pool;
 mod print;
+mod registries;
+mod rewrite;
 mod scan;
 mod serialize;
 #[cfg(test)]
@@ -25,7 +28,6 @@ mod types;
 mod validate;
 mod wire;
 
-use std::collections::HashSet;
 use std::sync::OnceLock;
 
 use base64::Engine as _;
@@ -33,8 +35,9 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 
-use self::ast::{Elements, File, ImportKind};
-use self::types::Types;
+use self::ast::{Elements, File};
+use self::imports::Dependencies;
+use self::types::{Kind, Types};
 use crate::compatibility::{Incompatibility, NewIs};
 use crate::limits::MAX_SCHEMA_BYTES;
 use crate::schema::Import;
@@ -42,8 +45,12 @@ use crate::schema::Import;
 const TYPE_KEY: &str = "@type";
 
 pub(super) struct Schema {
+    /// The text or base64 as it was given. Other registries read it in their own way.
+    source: Box<str>,
     file: Box<File>,
     types: Box<Types>,
+    dependencies: Box<Dependencies>,
+    digests: Box<registries::Digests>,
     /// The bytes and elements that the references leave for the schema's own text.
     allowance: (usize, Elements),
     /// Built on first use, because only JSON needs it.
@@ -74,8 +81,11 @@ impl Schema {
             }
         };
         let mut types = link(&file)?;
-        types.fault = types.fault.or_else(|| missing_import(&file, &references, imports));
+        imports::follow_wrapper(&file, imports, &mut types);
         Ok(Schema {
+            source: text.into(),
+            dependencies: imports::dependencies(&file, &references, imports, &types).into(),
+            digests: Box::default(),
             file: file.into(),
             types: types.into(),
             allowance: (bytes, elements),
@@ -84,8 +94,8 @@ impl Schema {
     }
 
     pub(super) fn check_new(&self) -> Result<(), String> {
-        if let Some(fault) = &self.types.fault {
-            return Err(fault.clone());
+        if let Some(why) = &self.types.undefined {
+            return Err(why.clone());
         }
         let canonical = self.canonical();
         if canonical.is_empty() {
@@ -114,19 +124,20 @@ impl Schema {
     }
 
     pub(super) fn check_strict(&self) -> Result<(), String> {
-        Ok(())
+        let flaw = self.file.flaw.or(self.types.flaw.as_deref()).or(self.dependencies.flaw.as_deref());
+        flaw.map_or(Ok(()), |why| Err(why.to_owned()))
     }
 
     pub(super) fn identity(&self) -> String {
-        self.normalized()
+        print::file(&rewrite::identity(&self.file, &self.types))
     }
 
-    pub(super) fn may_be_stored_as(&self, _stored: &Schema, _normalizes: bool) -> bool {
-        false
+    pub(super) fn may_be_stored_as(&self, stored: &Schema, normalizes: bool) -> bool {
+        registries::may_store(self, stored, normalizes)
     }
 
     pub(super) fn is_descriptor(&self) -> bool {
-        false
+        base64_of(&self.source).is_some()
     }
 
     pub(super) fn normalized(&self) -> String {
@@ -134,7 +145,7 @@ impl Schema {
     }
 
     pub(super) fn serialized(&self) -> String {
-        STANDARD.encode(serialize::file(&self.file, &self.types))
+        STANDARD.encode(serialize::file(&self.file, &self.dependencies.imports, &self.types))
     }
 
     pub(super) fn compare(
@@ -159,15 +170,18 @@ impl Schema {
         let fits = |id| validate::message(&self.types, id, payload).is_ok();
         let id = other.filter(|other| !fits(id) && fits(*other)).unwrap_or(id);
         let name =
-            (self.types.top.written.first() != Some(&id)).then(|| self.types.message(id).name.as_str());
+            (self.types.top().written.first() != Some(&id)).then(|| self.types.message(id).name.as_str());
         decode::to_json(&self.descriptor(id)?, payload, name)
     }
 
     pub(super) fn encode(&self, mut json: serde_json::Value) -> Result<Vec<u8>, String> {
         let name = json.as_object_mut().and_then(|object| object.shift_remove(TYPE_KEY));
         let id = match &name {
-            None => self.types.top.written.first().copied(),
-            Some(name) => name.as_str().and_then(|name| self.types.own_message(name)),
+            None => self.types.top().written.first().copied(),
+            Some(name) => match name.as_str().and_then(|name| self.types.find(name)) {
+                Some(Kind::Message(id)) => Some(id),
+                _ => None,
+            },
         };
         let Some((id, mut payload)) = id.and_then(|id| Some((id, indexes::write(&self.types, id)?))) else {
             return Err(format!(
@@ -191,27 +205,19 @@ impl Schema {
     }
 }
 
-/// Decodes `text` if it has only the characters of base64. No `.proto` statement is written with those alone.
-fn as_descriptor(text: &str) -> Option<Result<Vec<u8>, String>> {
+/// Returns `text` without its padding if it has only the characters of base64. No `.proto` statement is written
+/// with those alone.
+fn base64_of(text: &str) -> Option<&str> {
     let text = text.trim().trim_end_matches('=');
     let is_base64 = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/'));
-    (is_base64 && !text.is_empty() && !text.starts_with("//")).then(|| {
-        STANDARD_NO_PAD.decode(text).map_err(|_| "it is neither .proto text nor valid base64".to_owned())
-    })
+    (is_base64 && !text.is_empty() && !text.starts_with("//")).then_some(text)
+}
+
+fn as_descriptor(text: &str) -> Option<Result<Vec<u8>, String>> {
+    let decoded = STANDARD_NO_PAD.decode(base64_of(text)?);
+    Some(decoded.map_err(|_| "it is neither .proto text nor valid base64".to_owned()))
 }
 
 fn read_descriptor(bytes: &[u8], types: Option<&Types>, elements: &mut Elements) -> Result<File, String> {
     descriptor::read(bytes, types, elements).map_err(|why| format!("invalid base64 descriptor: {why}"))
-}
-
-/// Names an import that has no reference. A reference that no file imports may stand in for it, as in Karapace.
-fn missing_import(file: &File, references: &[File], imports: &[Import]) -> Option<String> {
-    let names: HashSet<&String> = imports.iter().map(|import| &import.name).collect();
-    let (_, path) = file.imports.iter().find(|(kind, path)| {
-        *kind != ImportKind::Weak && !names.contains(path) && built_in::imported_by(path) == 0
-    })?;
-    let paths = references.iter().chain([file]).flat_map(|file| &file.imports).map(|(_, path)| path);
-    names
-        .is_subset(&paths.collect())
-        .then(|| format!("the import \"{path}\" is not built in; add a reference with that name"))
 }

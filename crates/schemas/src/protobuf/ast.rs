@@ -5,7 +5,6 @@ use prost_types::field_descriptor_proto::Type as Scalar;
 /// The nesting of messages, and of an option's values. Every recursion over a file is bounded by it.
 pub(super) const MAX_NESTING: usize = 32;
 pub(super) const MAX_FIELD_NUMBER: i32 = (1 << 29) - 1;
-pub(super) const NO_EDITIONS: &str = "Protobuf editions are not supported; use the syntax proto2 or proto3";
 pub(super) const DEFAULT: &str = "default";
 pub(super) const JSON_NAME: &str = "json_name";
 pub(super) const MAP_ENTRY: &str = "map_entry";
@@ -37,6 +36,8 @@ pub(super) struct File {
     pub(super) options: Vec<Setting>,
     pub(super) declared: Declarations,
     pub(super) services: Vec<Service>,
+    /// The first thing in its text that Confluent's registry accepts, and `protoc` does not.
+    pub(super) flaw: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -97,7 +98,7 @@ pub(super) enum Label {
 pub(super) enum Type {
     Scalar(Scalar),
     Named(String),
-    /// The value is a scalar or a named type.
+    /// The value is not a group.
     Map(Scalar, Box<Type>),
     Group(Box<Message>),
 }
@@ -172,7 +173,7 @@ pub(super) struct Setting {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Value {
-    /// An identifier, or a number with its sign.
+    /// An identifier, a number with its sign, or any other word without quotes.
     Word(String),
     Text(Vec<u8>),
     /// It contains no list directly.
@@ -186,7 +187,6 @@ impl Syntax {
         match name {
             b"proto2" => Ok(Syntax::Proto2),
             b"proto3" => Ok(Syntax::Proto3),
-            b"editions" => Err(NO_EDITIONS.to_owned()),
             _ => Err("the syntax is neither proto2 nor proto3".to_owned()),
         }
     }
@@ -225,8 +225,8 @@ impl Message {
         }
     }
 
-    /// The message that the map field `name` implies.
-    pub(super) fn map_entry(name: &str, key: Scalar, value: &Type) -> Message {
+    /// The message that a map field implies.
+    pub(super) fn map_entry(name: String, key: Scalar, value: &Type) -> Message {
         let field = |name: &str, number, ty| Field {
             label: Label::None,
             ty,
@@ -235,7 +235,7 @@ impl Message {
             options: Vec::new(),
         };
         Message {
-            name: entry_name(name),
+            name,
             options: vec![Setting::flag(MAP_ENTRY, true)],
             fields: vec![field("key", 1, Type::Scalar(key)), field("value", 2, value.clone())],
             ..Message::default()
@@ -313,6 +313,12 @@ pub(super) fn entry_name(field: &str) -> String {
 /// The full name of `name` in a package or message.
 pub(super) fn qualified(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { [scope, ".", name].concat() }
+}
+
+/// An import's path as Confluent's registry reads it: with single slashes, and without `./`.
+pub(super) fn clean_path(path: &str) -> String {
+    let parts: Vec<_> = path.split(['/', '\\']).filter(|part| !matches!(*part, "" | ".")).collect();
+    [if path.starts_with('/') { "/" } else { "" }, &parts.join("/")].concat()
 }
 
 /// Returns the depth one level further down, unless it exceeds [`MAX_NESTING`].

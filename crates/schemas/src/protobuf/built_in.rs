@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use prost::Message as _;
 use prost_reflect::DescriptorPool;
 
-use super::ast::{Elements, File};
+use super::ast::{Elements, File, clean_path};
 use super::types::Types;
 use super::{descriptor, parse};
 
@@ -15,7 +15,7 @@ pub(super) type FileSet = u32;
 
 /// The path of each file without `.proto`, the files that it needs, and its declarations. `prost-reflect` has the
 /// declarations of `google/protobuf`.
-pub(super) const FILES: [(&str, &[&str], &str); 30] = [
+pub(super) const FILES: [(&str, &[&str], &str); 31] = [
     ("google/protobuf/any", &[], ""),
     ("google/protobuf/duration", &[], ""),
     ("google/protobuf/empty", &[], ""),
@@ -101,7 +101,9 @@ pub(super) const FILES: [(&str, &[&str], &str); 30] = [
     (
         "confluent/meta",
         &["google/protobuf/descriptor"],
-        "message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+        "message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3;
+            repeated Rule rules = 4; }
+        message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
         extend google.protobuf.FileOptions { Meta file_meta = 1088; }
         extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
         extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
@@ -113,6 +115,7 @@ pub(super) const FILES: [(&str, &[&str], &str); 30] = [
         &[],
         "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
     ),
+    ("confluent/type/variant", &[], "message Variant { bytes metadata = 1; bytes value = 2; }"),
 ];
 
 /// The first seven files, whose types have their own form in JSON.
@@ -123,17 +126,21 @@ pub(super) static TYPES: LazyLock<Types> = LazyLock::new(|| {
     Types::link_built_in(&files.each_ref()).expect("the built-in files are consistent")
 });
 
-/// The built-in files that an import makes visible. The set is empty for any other file.
-pub(super) fn imported_by(path: &str) -> FileSet {
-    fn with_needs(path: &str) -> FileSet {
-        let Some(index) = FILES.iter().position(|(it, ..)| *it == path) else { return 0 };
-        FILES[index].1.iter().fold(1 << index, |set, path| set | with_needs(path))
-    }
-    match path.strip_suffix(".proto") {
+/// The index in [`FILES`] of the file that an import means.
+pub(super) fn index_of(path: &str) -> Option<usize> {
+    let path = clean_path(path);
+    let path = match path.strip_suffix(".proto")? {
         // The clients for Python, Go and JavaScript compile the file under this path.
-        Some("confluent/types/decimal") => with_needs("confluent/type/decimal"),
-        path => path.map_or(0, with_needs),
-    }
+        "confluent/types/decimal" => "confluent/type/decimal",
+        path => path,
+    };
+    FILES.iter().position(|(it, ..)| *it == path)
+}
+
+/// A file with all the files that it needs.
+pub(super) fn with_needs(index: usize) -> FileSet {
+    let needs = FILES[index].1.iter().filter_map(|path| FILES.iter().position(|(it, ..)| it == path));
+    needs.fold(1 << index, |set, index| set | with_needs(index))
 }
 
 fn load(path: &str, text: &str) -> Result<File, String> {

@@ -13,13 +13,20 @@ use super::ast::{
 };
 use super::options::{Options, Target};
 use super::parse;
-use super::scan::{check_length, checked_name, checked_type_name, short_string, unescape};
+use super::scan::{Dialect, check_length, checked_name, short_string, unescape};
 use super::types::Types;
 use super::wire::{self, Item};
 
 /// Reads a file. Its options need its own `types`: without them, only `map_entry` and `packed` are read.
 pub(super) fn read(bytes: &[u8], types: Option<&Types>, elements: &mut Elements) -> Result<File, String> {
-    Reader { options: types.map(Options::new), elements, is_proto3: false }.file(Node::new(bytes)?)
+    Reader { options: types.map(Options::new), elements, is_proto3: false, has_groups: true }
+        .file(Node::new(bytes)?)
+}
+
+/// Like [`read`], but a group becomes a field of a nested message, as in Confluent's registry and Karapace.
+pub(super) fn read_without_groups(bytes: &[u8], types: &Types) -> Result<File, String> {
+    let (options, elements) = (Some(Options::new(types)), &mut { Elements::MAX });
+    Reader { options, elements, is_proto3: false, has_groups: false }.file(Node::new(bytes)?)
 }
 
 /// An encoded message whose fields are known to be well-formed. Each lookup reads them again.
@@ -57,7 +64,7 @@ impl<'a> Node<'a> {
     }
 
     fn type_name(self, number: u32) -> Result<String, String> {
-        checked_type_name(self.bytes(number).unwrap_or_default())
+        checked_name(self.bytes(number).unwrap_or_default())
     }
 
     /// The range in the fields 1 and 2. A message's ranges exclude their end.
@@ -70,6 +77,7 @@ struct Reader<'a> {
     options: Option<Options<'a>>,
     elements: &'a mut Elements,
     is_proto3: bool,
+    has_groups: bool,
 }
 
 /// The messages of one scope. A group takes its own.
@@ -85,7 +93,8 @@ impl Reader<'_> {
 
     fn file(&mut self, node: Node<'_>) -> Result<File, String> {
         let mut file = File::default();
-        if let Some(syntax) = node.bytes(12).filter(|syntax| !syntax.is_empty()) {
+        // As in Confluent's registry, a file of an edition becomes proto2, with its features as options.
+        if let Some(syntax) = node.bytes(12).filter(|syntax| !matches!(*syntax, b"" | b"editions")) {
             file.syntax = Syntax::named(syntax)?;
         }
         self.is_proto3 = file.syntax == Syntax::Proto3;
@@ -240,21 +249,21 @@ impl Reader<'_> {
         };
         let scalar = node.int(5).map(Scalar::try_from).transpose().map_err(|_| invalid("type"))?;
         let ty = match scalar {
-            Some(Scalar::Group) => {
+            Some(Scalar::Group) if self.has_groups => {
                 let type_name = node.type_name(6)?;
                 let index = type_name.rsplit('.').next().and_then(|name| siblings.indexes.get(name));
                 let group = index.and_then(|index| siblings.messages[*index].take());
                 let group = group.filter(|group| group.name.eq_ignore_ascii_case(&name));
                 Type::Group(Box::new(group.ok_or_else(|| invalid("group"))?))
             }
-            None | Some(Scalar::Message | Scalar::Enum) => Type::Named(node.type_name(6)?),
+            None | Some(Scalar::Message | Scalar::Enum | Scalar::Group) => Type::Named(node.type_name(6)?),
             Some(scalar) => Type::Scalar(scalar),
         };
         let mut options = self.options(Target::Field, scope, node, 8)?;
         if let Some(text) = node.bytes(7) {
             let value = match scalar {
                 Some(Scalar::String) => Some(Value::Text(text.to_vec())),
-                Some(Scalar::Bytes) => unescape(text).map(Value::Text),
+                Some(Scalar::Bytes) => Some(Value::Text(unescape(text, Dialect::Protoc).0)),
                 _ => parse::value(&short_string(text)?, self.elements).ok(),
             };
             options.push(Setting::new(DEFAULT, value.ok_or_else(|| invalid("default"))?));
@@ -262,7 +271,7 @@ impl Reader<'_> {
         if let Some(json_name) = node.bytes(10).filter(|it| *it != camel_case(&name).as_bytes()) {
             options.push(Setting::new(JSON_NAME, Value::Text(json_name.to_vec())));
         }
-        let number = node.int(3).filter(|number| *number >= 0).ok_or_else(|| invalid("number"))?;
+        let number = node.int(3).ok_or_else(|| invalid("number"))?;
         Ok(Field { label, ty, name, number, options })
     }
 

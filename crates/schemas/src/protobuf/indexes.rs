@@ -24,7 +24,7 @@ pub(super) fn read(types: &Types, payload: &mut &[u8]) -> Result<(usize, Option<
     // A count of zero stands for the first message.
     let indexes = &buffer[..count.max(1)];
     let follow = |pick: fn(&Nested, usize) -> Option<&usize>| {
-        let first = *types.top.written.get(indexes[0])?;
+        let first = *types.top().written.get(indexes[0])?;
         let last =
             indexes[1..].iter().try_fold(first, |id, at| pick(&types.message(id).nested, *at).copied());
         last.filter(|id| !types.message(*id).is_map_entry)
@@ -41,7 +41,7 @@ const INVALID: &str = "the message indexes are invalid";
 
 /// Returns the indexes of a message, unless it is a group, inside one, or a map entry.
 pub(super) fn write(types: &Types, id: usize) -> Option<Vec<u8>> {
-    let (mut nested, mut indexes) = (&types.top, Vec::new());
+    let (mut nested, mut indexes) = (types.top(), Vec::new());
     loop {
         // A message's ID comes directly before those of everything inside it.
         let index = nested.written.iter().rposition(|outer| *outer <= id)?;

@@ -7,28 +7,39 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::ast::{
     DEFAULT, Declarations, Enum, Extend, Extensions, Field, File, JSON_NAME, Label, Message, Range, Reserved,
-    Syntax, Type, camel_case, entry_name, qualified,
+    Setting, Syntax, Type, camel_case, entry_name, qualified,
 };
 use super::options::{Options, Target, plain_default};
 use super::types::{Kind, Types};
 
+/// What stays as it was written, because other registries do not normalize it, or do so in another way.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keep {
+    Nothing,
+    Labels,
+    LabelsAndOptions,
+}
+
 /// Returns the normalized file, and an error if the limit on work left some options as they were.
 pub(super) fn file(file: &File, types: &Types) -> (File, Result<(), String>) {
-    let mut file = file.clone();
+    file_keeping(Keep::Nothing, file.clone(), types)
+}
+
+pub(super) fn file_keeping(keep: Keep, mut file: File, types: &Types) -> (File, Result<(), String>) {
     let is_proto3 = file.syntax == Syntax::Proto3;
-    let mut normalizer = Normalizer { types, options: Options::new(types), is_proto3 };
+    let mut normalizer = Normalizer { types, options: Options::new(types), is_proto3, keep };
     let scope = &file.package;
     file.syntax = if is_proto3 { Syntax::Proto3 } else { Syntax::Proto2 };
     let mut seen = HashSet::new();
     file.imports.sort_unstable();
     file.imports.retain(|(_, path)| seen.insert(path.clone()));
-    normalizer.options.normalize(Target::File, scope, &mut file.options);
+    normalizer.settings(Target::File, scope, &mut file.options);
     normalizer.declarations(scope, &mut file.declared);
     for service in &mut file.services {
-        normalizer.options.normalize(Target::Service, scope, &mut service.options);
+        normalizer.settings(Target::Service, scope, &mut service.options);
         for method in &mut service.methods {
             method.sides.iter_mut().for_each(|(_, name)| *name = types.absolute_name(scope, name));
-            normalizer.options.normalize(Target::Method, scope, &mut method.options);
+            normalizer.settings(Target::Method, scope, &mut method.options);
         }
     }
     (file, normalizer.options.work.spend(0))
@@ -38,9 +49,16 @@ struct Normalizer<'a> {
     types: &'a Types,
     options: Options<'a>,
     is_proto3: bool,
+    keep: Keep,
 }
 
 impl Normalizer<'_> {
+    fn settings(&mut self, target: Target, scope: &str, options: &mut Vec<Setting>) {
+        if self.keep != Keep::LabelsAndOptions {
+            self.options.normalize(target, scope, options);
+        }
+    }
+
     fn declarations(&mut self, scope: &str, declared: &mut Declarations) {
         declared.messages.iter_mut().for_each(|message| self.message(scope, message));
         declared.enums.iter_mut().for_each(|one| self.enumeration(scope, one));
@@ -59,17 +77,17 @@ impl Normalizer<'_> {
 
     fn message(&mut self, scope: &str, message: &mut Message) {
         let scope = &qualified(scope, &message.name);
-        self.options.normalize(Target::Message, scope, &mut message.options);
+        self.settings(Target::Message, scope, &mut message.options);
         reserved(&mut message.reserved);
         self.fields(scope, &mut message.fields, false);
         message.oneofs.retain(|oneof| !oneof.fields.is_empty());
         for oneof in &mut message.oneofs {
-            self.options.normalize(Target::Oneof, scope, &mut oneof.options);
+            self.settings(Target::Oneof, scope, &mut oneof.options);
             self.fields(scope, &mut oneof.fields, true);
         }
         message.oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.number));
         for Extensions { ranges, mut options } in std::mem::take(&mut message.extensions) {
-            self.options.normalize(Target::ExtensionRange, scope, &mut options);
+            self.settings(Target::ExtensionRange, scope, &mut options);
             let single = |range| Extensions { ranges: vec![range], options: options.clone() };
             message.extensions.extend(ranges.into_iter().map(single));
         }
@@ -82,6 +100,7 @@ impl Normalizer<'_> {
         fields.sort_by_key(|field| field.number);
         for field in fields {
             if field.label == Label::None
+                && self.keep == Keep::Nothing
                 && !self.is_proto3
                 && !is_oneof
                 && !matches!(field.ty, Type::Map(..))
@@ -89,6 +108,9 @@ impl Normalizer<'_> {
                 field.label = Label::Optional;
             }
             let kind = self.ty(scope, &mut field.ty);
+            if self.keep == Keep::LabelsAndOptions {
+                continue;
+            }
             if field.json_name().is_some_and(|name| name == camel_case(&field.name)) {
                 field.options.retain(|option| !option.is(JSON_NAME));
             }
@@ -97,7 +119,7 @@ impl Normalizer<'_> {
                     option.value = value;
                 }
             }
-            self.options.normalize(Target::Field, scope, &mut field.options);
+            self.settings(Target::Field, scope, &mut field.options);
         }
     }
 
@@ -116,13 +138,13 @@ impl Normalizer<'_> {
     }
 
     fn enumeration(&mut self, scope: &str, one: &mut Enum) {
-        self.options.normalize(Target::Enum, scope, &mut one.options);
+        self.settings(Target::Enum, scope, &mut one.options);
         reserved(&mut one.reserved);
         if let [_, rest @ ..] = &mut one.values[..] {
             rest.sort_by_key(|value| value.number);
         }
         for value in &mut one.values {
-            self.options.normalize(Target::EnumValue, scope, &mut value.options);
+            self.settings(Target::EnumValue, scope, &mut value.options);
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use prost_types::field_descriptor_proto::Type as Scalar;
 
 use super::ast::{Elements, Label, Setting, Value, nested};
-use super::scan::{checked_type_name, float, integer, is_name, short_string};
+use super::scan::{checked_name, float, integer, is_name, short_string};
 use super::types::{FieldType, Kind, MessageType, NameWork, Types, WORK_PER_COPY};
 use super::wire::{self, Item, Writer};
 use super::{built_in, parse, print};
@@ -19,7 +19,7 @@ const UNINTERPRETED: u32 = 999;
 const WORK_PER_VALUE: usize = 256;
 
 /// What has the options. `google.protobuf` has a message of options for each.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target {
     File,
     Message,
@@ -298,12 +298,22 @@ impl<'a> Options<'a> {
     }
 }
 
-/// A field's default in one spelling, if it fits the field's type.
+/// A field's default in one spelling, if it fits the field's type. Quotes do not count, because other registries
+/// add and remove them.
 pub(super) fn plain_default(kind: Kind, value: &Value) -> Option<Value> {
-    match (kind, value) {
-        (Kind::Scalar(Scalar::String), Value::Text(text)) if str::from_utf8(text).is_err() => None,
-        (Kind::Scalar(scalar), _) => from_item(scalar, to_item(scalar, value)?),
-        (Kind::Enum(_), Value::Word(word)) if is_name(word) => Some(value.clone()),
+    let text = match value {
+        Value::Word(word) => word.as_bytes(),
+        Value::Text(text) => text,
+        Value::List(_) | Value::Message(_) => return None,
+    };
+    match (kind, str::from_utf8(text)) {
+        (Kind::Scalar(Scalar::Bytes), _) | (Kind::Scalar(Scalar::String), Ok(_)) => {
+            Some(Value::Text(text.to_vec()))
+        }
+        (Kind::Scalar(scalar), Ok(word)) => {
+            from_item(scalar, to_item(scalar, &Value::Word(word.to_owned()))?)
+        }
+        (Kind::Enum(_), _) => short_string(text).ok().filter(|word| is_name(word)).map(Value::Word),
         _ => None,
     }
 }
@@ -429,7 +439,7 @@ fn read_name_part(bytes: &[u8]) -> Result<String, String> {
     let (mut name, mut is_extension) = (String::new(), false);
     for field in wire::fields(bytes) {
         match field? {
-            (1, Item::Bytes(text)) => name = checked_type_name(text)?,
+            (1, Item::Bytes(text)) => name = checked_name(text)?,
             (2, Item::Varint(flag)) => is_extension = flag != 0,
             _ => {}
         }

@@ -30,7 +30,7 @@ pub(super) fn build(types: &Types) -> Result<DescriptorPool, String> {
         ..FileDescriptorProto::default()
     });
     // An `Any` may hold a well-known type that the schema does not import.
-    let mut kinds: Vec<Kind> = types.all(types.imported | WELL_KNOWN).collect();
+    let mut kinds: Vec<Kind> = types.all(WELL_KNOWN).collect();
     kinds.sort_unstable_by_key(|kind| types.name_of(*kind));
     for kind in kinds {
         match kind {

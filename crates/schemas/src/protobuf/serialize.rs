@@ -7,7 +7,7 @@ use prost_types::field_descriptor_proto::Type as Scalar;
 
 use super::ast::{
     DEFAULT, Declarations, Enum, Field, File, ImportKind, JSON_NAME, Label, Message, Range, Reserved,
-    Service, Setting, Syntax, Type, Value, camel_case, entry_name, qualified, setting,
+    Service, Setting, Syntax, Type, Value, camel_case, qualified, setting,
 };
 use super::options::{Options, Target, plain_default};
 use super::scan::{check_length, escape};
@@ -17,7 +17,7 @@ use super::wire::Writer;
 /// A registry does not know a schema's path. Clients replace this name with that of the reference.
 const FILE_NAME: &str = "default";
 
-pub(super) fn file(file: &File, types: &Types) -> Vec<u8> {
+pub(super) fn file(file: &File, imports: &[(ImportKind, String)], types: &Types) -> Vec<u8> {
     let mut serializer =
         Serializer { types, options: Options::new(types), is_proto3: file.syntax == Syntax::Proto3 };
     let (mut out, scope) = (Writer::default(), &file.package);
@@ -27,7 +27,7 @@ pub(super) fn file(file: &File, types: &Types) -> Vec<u8> {
     }
     // Clients reject a file that is imported twice.
     let mut seen = HashSet::new();
-    let mut imports: Vec<_> = file.imports.iter().collect();
+    let mut imports: Vec<_> = imports.iter().collect();
     imports.sort_by_key(|(kind, _)| *kind);
     imports.retain(|(_, path)| seen.insert(path));
     for (index, (kind, path)) in (0..).zip(imports) {
@@ -85,7 +85,8 @@ impl Serializer<'_> {
     fn implied_message(&mut self, out: &mut Writer, number: u32, scope: &str, field: &Field) {
         match &field.ty {
             Type::Map(key, value) => {
-                out.bytes(number, self.message(scope, &Message::map_entry(&field.name, *key, value)))
+                let entry = Message::map_entry(self.types.entry_name(scope, field), *key, value);
+                out.bytes(number, self.message(scope, &entry));
             }
             Type::Group(group) => out.bytes(number, self.message(scope, group)),
             Type::Scalar(_) | Type::Named(_) => {}
@@ -159,9 +160,10 @@ impl Serializer<'_> {
             Type::Named(name) => {
                 (self.types.resolve(scope, name), Some(self.types.absolute_name(scope, name)))
             }
-            Type::Map(..) => {
-                (Kind::Undefined, Some(format!(".{}", qualified(scope, &entry_name(&field.name)))))
-            }
+            Type::Map(..) => (
+                Kind::Undefined,
+                Some(format!(".{}", qualified(scope, &self.types.entry_name(scope, field)))),
+            ),
             Type::Group(group) => (Kind::Undefined, Some(format!(".{}", qualified(scope, &group.name)))),
         };
         out.int(5, if matches!(field.ty, Type::Group(_)) { Scalar::Group } else { kind.scalar() } as i32);
@@ -234,7 +236,7 @@ impl Serializer<'_> {
 fn range((first, last): Range, is_enum: bool) -> Writer {
     let mut out = Writer::default();
     out.int(1, first);
-    out.int(2, i64::from(last) + i64::from(!is_enum));
+    out.int(2, last.saturating_add((!is_enum).into()));
     out
 }
 

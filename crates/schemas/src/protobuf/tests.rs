@@ -1,8 +1,10 @@
 //! Protobuf against bytes from another implementation, and against hostile schemas and records.
 
 mod compatibility;
+mod leniency;
 mod printing;
 mod properties;
+mod registries;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -128,18 +130,21 @@ fn confluents_built_in_imports_need_no_reference() {
 }
 
 #[test]
-fn every_built_in_file_needs_only_its_import() {
+fn every_built_in_file_works_with_and_without_its_import() {
     let types = "Any Duration Empty FieldMask Struct Timestamp BoolValue Api FileOptions SourceContext Type \
         CalendarPeriod Color Date DateTime DayOfWeek Decimal Expr Fraction Interval LatLng LocalizedText Money Month \
-        PhoneNumber PostalAddress Quaternion TimeOfDay Meta Decimal";
+        PhoneNumber PostalAddress Quaternion TimeOfDay Meta Decimal Variant";
     assert_eq!(types.split(' ').count(), super::built_in::FILES.len());
     let paths = super::built_in::FILES.map(|(path, ..)| path);
     for (path, name) in paths.into_iter().zip(types.split(' ')) {
         let message =
             format!("message M {{ {}.{name} a = 1; }}", path.rsplit_once('/').unwrap().0.replace('/', "."));
         let schema = compile(&format!("import '{path}.proto'; {message}")).unwrap();
-        assert_eq!((schema.check_new(), schema.encode("{}")), (Ok(()), Ok(vec![0])), "{path}");
-        assert_fails(compile(&message).unwrap().check_new(), "is not defined");
+        assert_eq!((schema.check_strict(), schema.encode("{}")), (Ok(()), Ok(vec![0])), "{path}");
+        let bare = compile(&message).unwrap();
+        assert_eq!((bare.check_new(), bare.encode("{}")), (Ok(()), Ok(vec![0])), "{path}");
+        assert_eq!(bare.serialized(), schema.serialized(), "{path}");
+        assert_fails(bare.check_strict(), "without an import");
     }
     let other_path = "import 'confluent/types/decimal.proto'; message M { confluent.type.Decimal a = 1; }";
     assert_eq!(compile(other_path).unwrap().check_new(), Ok(()));
@@ -239,7 +244,6 @@ fn a_broken_schema_names_its_fault() {
     assert_fails(compile("message M {} enum M { A = 0; }"), "M is defined twice");
     assert_fails(compile("message M { map<float, M> a = 1; }"), "the key of a map");
     assert_fails(Schema::parse(Protobuf, "edition = '2023';", &[]), "editions are not supported");
-    assert_fails(Schema::parse(Protobuf, "YghlZGl0aW9ucw==", &[]), "editions are not supported");
     assert_fails(Schema::parse(Protobuf, "Cv8=", &[]), "invalid base64 descriptor");
     assert_fails(
         Schema::parse(Protobuf, "", &[Import::new("a.proto", "}")]),
@@ -254,10 +258,6 @@ fn a_stored_schema_may_have_faults_that_a_new_one_may_not() {
     for (body, why) in [
         ("message M { Missing a = 1; }", "\"Missing\" is not defined"),
         ("service S { rpc Get(Missing) returns (Missing); }", "\"Missing\" is not defined"),
-        ("message M { int32 a = 1; string b = 1; }", "two fields with the number 1"),
-        ("message M { int32 a = 1; oneof o { string a = 2; } }", "two fields named a"),
-        ("message M { int32 a = 0; }", "the number of M.a is not from 1"),
-        ("import 'other.proto';", "add a reference"),
     ] {
         let schema = compile(body).unwrap();
         assert_fails(schema.check_new(), why);
@@ -325,6 +325,16 @@ fn hostile_schemas_hit_a_limit() {
         assert_fails(compile(&format!("option a = {}", "{ a: ".repeat(10_000))), "nested more than 32");
         assert_fails(compile(&format!("option a = {}", "[".repeat(10_000))), "expected a value");
         assert_fails(compile(&format!("option {}a = 1;", "a.".repeat(10_000))), "nested more than 32");
+        assert_fails(compile(&format!("option a = {{ {}", "a.".repeat(10_000))), "nested more than 32");
+        assert_fails(
+            compile(&format!("message M {{ {}", "map<bool, ".repeat(10_000))),
+            "nested more than 32",
+        );
+        let maps = format!("message M {{ {}M{} m = 1; }}", "map<bool, ".repeat(32), ">".repeat(32));
+        assert!(compile(&maps).unwrap().serialized().is_some());
+        let path = format!("option {}a = {}1{};", "a.".repeat(31), "{ a: [1, ".repeat(32), "] }".repeat(32));
+        let deepest = compile(&format!("{} {path} {}", "message M {".repeat(32), "}".repeat(32))).unwrap();
+        assert!(deepest.may_be_stored_as(&deepest, true) && !deepest.identity().is_empty());
         let descriptor = |bytes| Schema::parse(Protobuf, &STANDARD.encode(bytes), &[]);
         let messages =
             (0..2_000).fold(vec![], |inner, _| [field(1, b"M".to_vec()), field(3, inner)].concat());

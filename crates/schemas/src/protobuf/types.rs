@@ -1,8 +1,8 @@
 //! The messages, enums and extensions of a schema and its references, with their type names resolved.
 //!
 //! Import statements are followed only to built-in files. Every reference is visible to every file, whatever its
-//! name, and a later file hides the types of an earlier one. A type that is not defined does not stop the linking,
-//! because other registries have stored such schemas.
+//! name, and a later file hides the types of an earlier one. A name that none of these files defines may still mean a
+//! built-in type. A type that is not defined does not stop the linking, because other registries have stored such schemas.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,7 +10,8 @@ use prost::encoding::WireType;
 use prost_types::field_descriptor_proto::Type as Scalar;
 
 use super::ast::{
-    Declarations, Field, File, Label, MAX_FIELD_NUMBER, Message, PACKED, Syntax, Type, flag, qualified,
+    Declarations, Field, File, Label, MAX_FIELD_NUMBER, Message, PACKED, Syntax, Type, entry_name, flag,
+    qualified,
 };
 use super::built_in::{self, FileSet};
 use super::{scan, wire};
@@ -35,13 +36,21 @@ pub(super) struct Types {
     /// The extensions of each message, by their numbers.
     extension_numbers: HashMap<String, HashMap<u32, usize>>,
     /// The built-in files that are imported.
-    pub(super) imported: FileSet,
+    imported: FileSet,
+    /// The built-in files that the types of all files need.
+    used: FileSet,
+    /// The built-in files with a type that the schema's own file names.
+    pub(super) named: FileSet,
     /// The index of the schema's own file, which is the last.
     pub(super) root: usize,
-    /// The top-level messages of that file.
-    pub(super) top: Nested,
-    /// The first reason why no program could compile that file.
-    pub(super) fault: Option<String>,
+    /// The top-level messages of each file.
+    tops: Vec<Nested>,
+    /// The file that the indexes of a payload refer to. It is an ID, so that it can be a built-in file.
+    indexed: usize,
+    /// The first type that the schema's own file needs, and that is not defined.
+    pub(super) undefined: Option<String>,
+    /// The first other reason why `protoc` would reject that file.
+    pub(super) flaw: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,6 +65,8 @@ pub(super) enum Kind {
 #[derive(Default)]
 pub(super) struct MessageType {
     pub(super) name: String,
+    /// The length of the package in the name.
+    package_bytes: usize,
     pub(super) file: usize,
     pub(super) is_proto3: bool,
     pub(super) is_map_entry: bool,
@@ -126,6 +137,10 @@ impl Kind {
 }
 
 impl MessageType {
+    pub(super) fn name_in_package(&self) -> &str {
+        self.name[self.package_bytes..].trim_start_matches('.')
+    }
+
     pub(super) fn field(&self, number: u32) -> Option<&FieldType> {
         // Most messages number their fields from 1 without gaps.
         let guess = self.fields.get((number as usize).wrapping_sub(1)).filter(|field| field.number == number);
@@ -137,7 +152,9 @@ impl Types {
     /// Links the references and, as the last file, the schema.
     pub(super) fn link(files: &[&File]) -> Result<Types, String> {
         let paths = files.iter().flat_map(|file| &file.imports);
-        let imported = paths.fold(0, |set, (_, path)| set | built_in::imported_by(path));
+        let imported = paths
+            .filter_map(|(_, path)| built_in::index_of(path))
+            .fold(0, |set, index| set | built_in::with_needs(index));
         Linker::run(Types { imported, ..Types::default() }, files)
     }
 
@@ -148,6 +165,17 @@ impl Types {
     /// The table that has an ID, and the index in it.
     fn locate(&self, id: usize) -> (&Types, usize) {
         (if id >= BUILT_IN && self.first_id == 0 { &built_in::TYPES } else { self }, id % BUILT_IN)
+    }
+
+    /// The messages that the first index of a payload counts.
+    pub(super) fn top(&self) -> &Nested {
+        let (types, index) = self.locate(self.indexed);
+        &types.tops[index]
+    }
+
+    /// Lets the indexes of a payload count in another file: a reference, or else a built-in file.
+    pub(super) fn index_in(&mut self, reference: Option<usize>, built_in: Option<usize>) {
+        self.indexed = reference.or(built_in.map(|index| BUILT_IN + index)).unwrap_or(self.root);
     }
 
     pub(super) fn message(&self, id: usize) -> &MessageType {
@@ -191,8 +219,10 @@ impl Types {
         self.messages.iter().enumerate().filter(|(_, message)| message.file == self.root)
     }
 
-    /// Every message and enum of the schema, of its references and of `files`, in no particular order.
+    /// Every message and enum of the schema, of its references, of the built-in files that they need and of
+    /// `files`, in no particular order.
     pub(super) fn all(&self, files: FileSet) -> impl Iterator<Item = Kind> {
+        let files = files | self.imported | self.used;
         let shared = built_in::TYPES.names.iter();
         let shared = shared
             .filter(move |(name, (_, file))| files & (1 << file) != 0 && !self.names.contains_key(*name));
@@ -201,12 +231,24 @@ impl Types {
 
     /// Finds the message or enum that `name` means inside `scope`.
     pub(super) fn resolve(&self, scope: &str, name: &str) -> Kind {
-        search(scope, name, |name| self.find(name)).unwrap_or(Kind::Undefined)
+        let unimported = || search(scope, name, |name| Some(built_in::TYPES.names.get(name)?.0));
+        search(scope, name, |name| self.find(name)).or_else(unimported).unwrap_or(Kind::Undefined)
     }
 
     /// The full name of that type with a leading dot, or `name` if it is not defined.
     pub(super) fn absolute_name(&self, scope: &str, name: &str) -> String {
         self.name_of(self.resolve(scope, name)).map_or_else(|| name.to_owned(), |name| format!(".{name}"))
+    }
+
+    /// The name of the message that a map field of the message `scope` implies.
+    pub(super) fn entry_name(&self, scope: &str, field: &Field) -> String {
+        let linked = || {
+            let Kind::Message(id) = self.find(scope)? else { return None };
+            let linked =
+                self.message(id).field(field.number.unsigned_abs()).filter(|it| it.name == field.name)?;
+            self.name_of(linked.kind)?.strip_prefix(scope)?.strip_prefix('.')
+        };
+        linked().map_or_else(|| entry_name(&field.name), str::to_owned)
     }
 
     /// Finds the extension that `name` means inside `scope`. The built-in ones need no import: clients encrypt
@@ -267,16 +309,20 @@ struct Linker {
     types: Types,
     work: NameWork,
     file: usize,
+    package_bytes: usize,
     is_proto3: bool,
 }
 
 impl Linker {
     fn run(types: Types, files: &[&File]) -> Result<Types, String> {
-        let types = Types { root: files.len().saturating_sub(1), ..types };
-        let mut linker = Linker { types, work: NameWork::new(), file: 0, is_proto3: false };
+        let root = files.len().saturating_sub(1);
+        let types = Types { root, indexed: root, ..types };
+        let mut linker = Linker { types, work: NameWork::new(), file: 0, package_bytes: 0, is_proto3: false };
         for (index, file) in files.iter().enumerate() {
             (linker.file, linker.is_proto3) = (index, file.syntax == Syntax::Proto3);
-            linker.types.top = linker.declarations(&file.package, &file.declared)?;
+            linker.package_bytes = file.package.len();
+            let top = linker.declarations(&file.package, &file.declared)?;
+            linker.types.tops.push(top);
         }
         linker.resolve_fields();
         linker.resolve_extensions();
@@ -291,10 +337,14 @@ impl Linker {
         Ok(linker.types)
     }
 
-    fn fault(&mut self, file: usize, why: impl FnOnce() -> String) {
+    fn flaw(&mut self, file: usize, why: impl FnOnce() -> String) {
         if file == self.types.root {
-            self.types.fault.get_or_insert_with(why);
+            self.types.flaw.get_or_insert_with(why);
         }
+    }
+
+    fn is_defined(&self, name: &str) -> bool {
+        self.types.names.get(name).is_some_and(|(_, file)| *file == self.file)
     }
 
     fn full_name(&mut self, scope: &str, name: &str) -> Result<String, String> {
@@ -306,10 +356,16 @@ impl Linker {
 
     fn define(&mut self, scope: &str, name: &str, kind: Kind) -> Result<String, String> {
         let name = self.full_name(scope, name)?;
-        match self.types.names.insert(name.clone(), (kind, self.file)) {
-            Some((_, file)) if file == self.file => Err(format!("the type {name} is defined twice")),
-            _ => Ok(name),
+        let twice = || format!("the type {name} is defined twice");
+        if !self.is_defined(&name) {
+            self.types.names.insert(name.clone(), (kind, self.file));
+        } else if scope.len() == self.package_bytes {
+            return Err(twice());
+        } else {
+            // Confluent's registry checks only the top level. The name means the first type.
+            self.flaw(self.file, twice);
         }
+        Ok(name)
     }
 
     fn declarations(&mut self, scope: &str, declared: &Declarations) -> Result<Nested, String> {
@@ -351,10 +407,10 @@ impl Linker {
         for (field, oneof) in message.all_fields() {
             let linked = self.field(&name, field, oneof, &mut nested)?;
             if !names.insert(&field.name) {
-                self.fault(self.file, || format!("{name} has two fields named {}", field.name));
+                self.flaw(self.file, || format!("{name} has two fields named {}", field.name));
             }
             if !numbers.insert(field.number) {
-                self.fault(self.file, || format!("{name} has two fields with the number {}", field.number));
+                self.flaw(self.file, || format!("{name} has two fields with the number {}", field.number));
             } else if is_field_number(linked.number) {
                 fields.push(linked);
             }
@@ -367,6 +423,7 @@ impl Linker {
         }
         self.types.messages[index] = MessageType {
             name,
+            package_bytes: self.package_bytes,
             file: self.file,
             is_proto3: self.is_proto3,
             is_map_entry: !is_group && message.as_map_entry().is_some(),
@@ -387,10 +444,10 @@ impl Linker {
         nested: &mut Nested,
     ) -> Result<FieldType, String> {
         self.work.spend(WORK_PER_COPY * (scope.len() + field.name.len()))?;
-        let number = field.number.unsigned_abs();
+        let number = u32::try_from(field.number).unwrap_or(0);
         if !is_field_number(number) {
             let name = qualified(scope, &field.name);
-            self.fault(self.file, || format!("the number of {name} is not from 1 to {MAX_FIELD_NUMBER}"));
+            self.flaw(self.file, || format!("the number of {name} is not from 1 to {MAX_FIELD_NUMBER}"));
         }
         nested.implied += usize::from(matches!(field.ty, Type::Map(..) | Type::Group(_)));
         let (mut label, mut type_name) = (field.label, String::new());
@@ -403,7 +460,12 @@ impl Linker {
             }
             Type::Map(key, value) => {
                 label = Label::Repeated;
-                Kind::Message(self.message(scope, &Message::map_entry(&field.name, *key, value), false)?)
+                let mut name = entry_name(&field.name);
+                if self.is_defined(&qualified(scope, &name)) {
+                    self.flaw(self.file, || format!("the map {} implies a second type {name}", field.name));
+                    name += &format!("_{number}");
+                }
+                Kind::Message(self.message(scope, &Message::map_entry(name, *key, value), false)?)
             }
             Type::Group(group) => Kind::Group(self.message(scope, group, true)?),
         };
@@ -414,7 +476,7 @@ impl Linker {
             label,
             kind,
             type_name,
-            oneof,
+            oneof: oneof.filter(|_| label != Label::Repeated),
             packed: flag(&field.options, PACKED),
             required_at: None,
         })
@@ -423,8 +485,17 @@ impl Linker {
     /// The search must have been paid for.
     fn resolve(&mut self, file: usize, scope: &str, name: &str) -> Kind {
         let kind = self.types.resolve(scope, name);
-        if kind == Kind::Undefined {
-            self.fault(file, || undefined(name));
+        let is_own = file == self.types.root;
+        match kind {
+            Kind::Undefined if is_own => drop(self.types.undefined.get_or_insert_with(|| undefined(name))),
+            Kind::Message(id) | Kind::Enum(id) if id >= BUILT_IN && self.types.first_id == 0 => {
+                let found = self.types.name_of(kind).and_then(|name| built_in::TYPES.names.get(name));
+                if let Some(&(_, index)) = found {
+                    self.types.used |= built_in::with_needs(index);
+                    self.types.named |= FileSet::from(is_own) << index;
+                }
+            }
+            _ => {}
         }
         kind
     }
@@ -432,10 +503,16 @@ impl Linker {
     fn resolve_fields(&mut self) {
         for index in 0..self.types.messages.len() {
             let message = &mut self.types.messages[index];
+            let is_map_entry = message.is_map_entry;
             let (file, scope, mut fields) =
                 (message.file, message.name.clone(), std::mem::take(&mut message.fields));
             for field in fields.iter_mut().filter(|field| field.kind == Kind::Undefined) {
-                field.kind = self.resolve(file, &scope, &field.type_name);
+                // Confluent's registry does not require the value of a map to be defined.
+                if is_map_entry && self.types.resolve(&scope, &field.type_name) == Kind::Undefined {
+                    self.flaw(file, || undefined(&field.type_name));
+                } else {
+                    field.kind = self.resolve(file, &scope, &field.type_name);
+                }
             }
             self.types.messages[index].fields = fields;
         }
@@ -471,6 +548,6 @@ fn is_field_number(number: u32) -> bool {
 
 pub(super) fn undefined(name: &str) -> String {
     format!(
-        "the type \"{name}\" is not defined; import its file, and add a reference unless that is built in"
+        "the type \"{name}\" is not defined; import its file, and add a reference with the name of that import"
     )
 }

@@ -59,7 +59,7 @@ fn edit(random: &mut Random, original: &str) -> String {
     text
 }
 
-/// Returns whether the text could be registered.
+/// Returns whether the text passes the strict check.
 fn check(text: &str) -> bool {
     let Ok(schema) = Schema::parse(Protobuf, text, &imports()) else { return false };
     let parse = |printed: &str| {
@@ -72,7 +72,8 @@ fn check(text: &str) -> bool {
     assert_eq!(parse(&canonical).normalized(), normalized, "{text}");
     assert_eq!(parse(&normalized).normalized(), normalized, "{text}");
     assert_eq!(parse(&normalized).canonical(), normalized, "{text}");
-    if schema.check_new().is_err() {
+    assert_eq!(parse(&normalized).identity(), schema.identity(), "{text}");
+    if schema.check_strict().is_err() {
         return false;
     }
     let again = parse(&serialized);
