@@ -130,7 +130,7 @@ impl Comparison<'_> {
             }
         }
         for field in read.fields.iter().filter(|field| field.label == Label::Required) {
-            if written.field(field.number).is_none_or(|other| other.label != Label::Required) {
+            if written.field(field.number).is_none_or(|other| other.oneof.is_some()) {
                 self.report_either(
                     "REQUIRED_FIELD_ADDED",
                     &format!("{path}.{}", field.name),
@@ -154,8 +154,10 @@ impl Comparison<'_> {
                 // Only a chain of hand-written entries can make the path long.
                 return self.enqueue(a, b, Some(path()).filter(|path| path.len() <= 2 * MAX_NAME_BYTES));
             }
-            (Kind::Message(a), Kind::Message(b)) | (Kind::Group(a), Kind::Group(b)) => {
-                if self.reader.message(a).name == self.writer.message(b).name {
+            // So is a group.
+            (Kind::Group(a), Kind::Group(b)) => return self.enqueue(a, b, None),
+            (Kind::Message(a), Kind::Message(b)) => {
+                if self.reader.message(a).name_in_package() == self.writer.message(b).name_in_package() {
                     return self.enqueue(a, b, None);
                 }
                 "FIELD_NAMED_TYPE_CHANGED"
@@ -170,14 +172,10 @@ impl Comparison<'_> {
                 "FIELD_NAMED_TYPE_CHANGED"
             }
             (a @ (Kind::Scalar(_) | Kind::Enum(_)), b @ (Kind::Scalar(_) | Kind::Enum(_))) => {
+                let has_labels = read.label != Label::None && written.label != Label::None;
                 if family(a.scalar()) != family(b.scalar()) {
                     "FIELD_SCALAR_KIND_CHANGED"
-                } else if a.is_number()
-                    && matches!(
-                        (read.label, written.label),
-                        (Label::Optional, Label::Repeated) | (Label::Repeated, Label::Optional)
-                    )
-                {
+                } else if a.is_number() && has_labels && read.label != written.label {
                     "FIELD_NUMERIC_LABEL_CHANGED"
                 } else {
                     return;
@@ -195,12 +193,16 @@ impl Comparison<'_> {
         fn oneof_of<'a>(message: &'a MessageType, field: &FieldType) -> Option<&'a String> {
             message.oneofs.get(field.oneof?)
         }
-        let [read_names, written_names] = [read, written].map(|it| it.oneofs.iter().collect::<HashSet<_>>());
+        let read_names: HashSet<_> = read.oneofs.iter().collect();
+        // The oneofs that keep one of their fields.
+        let mut kept = HashSet::new();
         for field in &written.fields {
             let Some(name) = oneof_of(written, field).filter(|name| read_names.contains(name)) else {
                 continue;
             };
-            if read.field(field.number).and_then(|other| oneof_of(read, other)) != Some(name) {
+            if read.field(field.number).and_then(|other| oneof_of(read, other)) == Some(name) {
+                kept.insert(name);
+            } else {
                 self.report_either(
                     "ONEOF_FIELD_REMOVED",
                     &format!("{path}.{}", field.name),
@@ -215,14 +217,14 @@ impl Comparison<'_> {
                 );
             }
         }
-        // For each oneof that only the reader has, the first field that the writer has too.
+        // For each other oneof of the reader, the first field that the writer has too.
         let mut firsts = HashMap::new();
         for field in &read.fields {
             let (Some(name), Some(other)) = (oneof_of(read, field), written.field(field.number)) else {
                 continue;
             };
             let path = || format!("{path}.{}", field.name);
-            if !written_names.contains(name) {
+            if !kept.contains(name) {
                 let first: &FieldType = firsts.entry(name).or_insert(other);
                 // The fields of a renamed oneof exclude each other already.
                 if first.number != other.number && (first.oneof.is_none() || first.oneof != other.oneof) {
@@ -282,6 +284,7 @@ fn describe(types: &Types, field: &FieldType) -> String {
         (Kind::Group(_), _) => format!("group {}", name(field)),
         (_, Label::Repeated) => format!("repeated {}", name(field)),
         (_, Label::Optional) => format!("optional {}", name(field)),
-        _ => name(field),
+        (_, Label::Required) => format!("required {}", name(field)),
+        (_, Label::None) => name(field),
     }
 }

@@ -62,8 +62,19 @@ fn each_change_of_a_message_has_its_verdict() {
         ("optional string a = 1;", "repeated string a = 1;", ""),
         ("int32 a = 1;", "repeated int32 a = 1;", ""),
         ("", "required int32 a = 1;", "REQUIRED_FIELD_ADDED M.a"),
-        ("optional int32 a = 1;", "required int32 a = 1;", "REQUIRED_FIELD_ADDED M.a"),
-        ("required int32 a = 1;", "optional int32 a = 1;", ""),
+        ("optional int32 a = 1;", "required int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED M.a"),
+        ("required int32 a = 1;", "optional int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED M.a"),
+        ("required E a = 1;", "repeated E a = 1;", "FIELD_NUMERIC_LABEL_CHANGED M.a"),
+        ("optional string a = 1;", "required string a = 1;", ""),
+        ("required A a = 1;", "optional A a = 1;", ""),
+        ("int32 a = 1;", "required int32 a = 1;", ""),
+        (one, "required int32 a = 1;", "REQUIRED_FIELD_ADDED M.a"),
+        ("group G = 1 { int32 a = 1; }", "group H = 1 { int32 a = 1; }", ""),
+        ("google.type.Decimal a = 1;", "confluent.type.Decimal a = 1;", ""),
+        ("message A {} A a = 1;", "message A {} .A a = 1;", "FIELD_NAMED_TYPE_CHANGED M.a"),
+        ("oneof o {} int32 a = 1;", one, ""),
+        ("oneof o {} int32 a = 1; int32 b = 2;", both, "MULTIPLE_FIELDS_MOVED_TO_ONEOF M.b"),
+        ("oneof o { int32 a = 1; } oneof p { int32 b = 2; }", both, "FIELD_MOVED_TO_EXISTING_ONEOF M.b"),
         ("required int32 a = 1;", "reserved 1;", "REQUIRED_FIELD_REMOVED M.a"),
         (two, one_inside, ""),
         (one, both, ""),
@@ -112,6 +123,20 @@ fn the_referenced_messages_that_fields_use_are_compared() {
     let check = |new| Compatibility::Full.check(&schema(new), &old, CompareOptions::default()).unwrap();
     assert_eq!(check("message A { int64 n = 1; }"), []);
     assert_eq!(check("message A { string n = 1; }")[0].path, "A.n");
+}
+
+#[test]
+fn a_referenced_message_may_move_to_another_package() {
+    let schema = |package: &str, ty: &str| {
+        let imports = [Import::new("a.proto", format!("package {package}; message A {{ {ty} n = 1; }}"))];
+        Schema::parse(Protobuf, &format!("import 'a.proto'; message M {{ {package}.A a = 1; }}"), &imports)
+            .unwrap()
+    };
+    let old = schema("v1", "int32");
+    let check =
+        |ty| Compatibility::Full.check(&schema("shop.v2", ty), &old, CompareOptions::default()).unwrap();
+    assert_eq!(check("int64"), []);
+    assert_eq!(check("string")[0].rule, "FIELD_SCALAR_KIND_CHANGED");
 }
 
 #[test]
