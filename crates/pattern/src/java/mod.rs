@@ -1,5 +1,6 @@
 //! Patterns in the syntax of `java.util.regex`. Operators supply these, but clients may supply the text.
 
+mod ecma;
 mod properties;
 mod replacement;
 mod translate;
@@ -67,6 +68,16 @@ impl JavaPattern {
             groups: single.groups,
             names: single.names,
         })
+    }
+
+    /// Translates a pattern to the syntax of ECMA-262 with the flag `u`, which JSON Schema uses. As there, `$` does not
+    /// match before a final line terminator. That syntax has no atomic groups, so they get the possessive quantifier `{1}+`.
+    ///
+    /// # Errors
+    /// [`PatternError::Syntax`] if Java rejects the pattern too, and otherwise [`PatternError::Unsupported`] or
+    /// [`PatternError::TooLarge`].
+    pub fn to_ecma(pattern: &str) -> Result<String, PatternError> {
+        Ok(ecma::respell(&translate::translate(pattern, Anchors::Ecma)?.text))
     }
 
     /// The number of capturing groups.

@@ -21,6 +21,8 @@ pub(super) enum Anchors {
     SingleLine,
     /// Any text.
     MultiLine,
+    /// Any text, but a `$` without the flag `m` matches only at its end, as in ECMA-262.
+    Ecma,
 }
 
 #[derive(Default)]
@@ -123,7 +125,11 @@ impl Translator<'_> {
     }
 
     fn unsupported(&self, feature: &str) -> PatternError {
-        self.cursor.error(format!("{feature} is not supported"))
+        match self.anchors {
+            // A caller of `to_ecma` tells these from malformed patterns.
+            Anchors::Ecma => PatternError::Unsupported(feature.to_owned()),
+            _ => self.cursor.error(format!("{feature} is not supported")),
+        }
     }
 
     /// Translates up to a closing parenthesis or the end.
@@ -156,6 +162,7 @@ impl Translator<'_> {
                 '.' if self.flags.dot_all => self.write("(?s:.)"),
                 '.' => self.write(&self.terminator().replacen('[', "[^", 1)),
                 '^' => self.line_start(),
+                '$' if self.anchors == Anchors::Ecma && !self.flags.multi_line => self.write(r"\z"),
                 '$' => self.line_end(self.flags.multi_line),
                 '\\' => self.escape()?,
                 _ => self.write_class(&self.range(c.into(), c.into())),
@@ -375,6 +382,10 @@ impl Translator<'_> {
             (_, unicode_classes) => {
                 let name = self.cursor.property_name()?;
                 properties::named(name, unicode_classes, self.flags.ignore_case).ok_or_else(|| {
+                    let is_block = ["In", "blk=", "block="].iter().any(|prefix| name.starts_with(prefix));
+                    if is_block && self.anchors == Anchors::Ecma {
+                        return self.unsupported(&format!("the Unicode block {name}"));
+                    }
                     self.cursor.error(format!("Unknown or unsupported character property name {{{name}}}"))
                 })?
             }
