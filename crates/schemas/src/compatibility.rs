@@ -41,7 +41,8 @@ const NAMES: [(Compatibility, &str); 7] = [
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct CompareOptions {
-    /// Whether an open JSON Schema object may gain optional properties (`compatibilityPolicy: LENIENT`).
+    /// Whether an open JSON Schema object may gain optional properties or be closed, and a closed one may lose properties
+    /// (`compatibilityPolicy: LENIENT`).
     pub is_lenient: bool,
 }
 

@@ -17,10 +17,12 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::compatibility::{CompareOptions, Incompatibility, NewIs, Rule};
-use crate::json_text::reprint;
+use crate::json_text::{by_value, first_value, reprint, rounded, with_finite_numbers};
 use crate::limits::shortened;
 use crate::schema::{Import, check_size, parse_json};
+use compare::structure;
 use graph::Graph;
+use pattern::Patterns;
 use validate::Validator;
 
 /// The stack for compiling and comparing. Only the pages that are used take memory.
@@ -36,25 +38,31 @@ const NOT_COMPARABLE: Rule = Rule {
 pub(super) struct Schema {
     text: String,
     imports: Vec<Import>,
+    /// The identity of the text that Karapace stores, if that differs.
+    rounded: OnceLock<Option<String>>,
     graph: OnceLock<Result<Graph, String>>,
     validator: OnceLock<Result<Box<Validator>, String>>,
 }
 
 impl Schema {
     pub(super) fn parse(text: &str, imports: &[Import]) -> Result<Schema, String> {
-        documents(text, imports)?;
+        let text = first_value(text);
+        let imports: Vec<_> =
+            imports.iter().map(|one| Import::new(&one.name, first_value(&one.text))).collect();
+        documents(&text, &imports)?;
         Ok(Schema {
-            text: text.to_owned(),
-            imports: imports.to_vec(),
+            text,
+            imports,
+            rounded: OnceLock::new(),
             graph: OnceLock::new(),
             validator: OnceLock::new(),
         })
     }
 
-    /// The validator is not kept, because most registered schemas never validate a record.
+    /// A schema may be registered even if it exceeds the limits of the validator, because most never validate a record.
     pub(super) fn check_new(&self) -> Result<(), String> {
         let graph = self.graph()?;
-        on_large_stack(|| Validator::compile(graph).map(drop))?
+        on_large_stack(|| Patterns::of(graph).map(drop))?
     }
 
     pub(super) fn canonical(&self) -> String {
@@ -62,15 +70,21 @@ impl Schema {
     }
 
     pub(super) fn check_strict(&self) -> Result<(), String> {
-        Ok(())
+        let graph = self.build_graph(true)?;
+        on_large_stack(|| {
+            Patterns::of(&graph)?.check_strict()?;
+            Validator::compile(&graph).map(drop)
+        })?
     }
 
     pub(super) fn identity(&self) -> String {
-        self.normalized()
+        by_value(&self.text)
     }
 
-    pub(super) fn may_be_stored_as(&self, _stored: &Schema, _normalizes: bool) -> bool {
-        false
+    /// Confluent's registry keeps the value of every number. Karapace rounds fractions to 64 bits.
+    pub(super) fn may_be_stored_as(&self, stored: &Schema, _normalizes: bool) -> bool {
+        let round = || Some(by_value(&rounded(&self.text))).filter(|rounded| *rounded != self.identity());
+        self.rounded.get_or_init(round).as_ref().is_some_and(|rounded| *rounded == stored.identity())
     }
 
     pub(super) fn normalized(&self) -> String {
@@ -105,21 +119,29 @@ impl Schema {
             Ok(vec![NOT_COMPARABLE.broken("#".to_owned(), new_is, &[&age, &why])])
         };
         match (self.graph(), writer.graph()) {
-            (Ok(reader), Ok(writer)) if reader == writer => Ok(Vec::new()),
-            (Ok(reader), Ok(writer)) => {
-                on_large_stack(|| compare::compare(reader, writer, new_is, options, shared))?
-            }
+            (Ok(read), Ok(written)) if read == written => Ok(Vec::new()),
+            (Ok(read), Ok(written)) => on_large_stack(|| {
+                let found = compare::compare(read, written, new_is, options, shared);
+                let is_compatible = found.as_ref().is_ok_and(Vec::is_empty)
+                    || structure::is_compatible(self, writer, options, shared) == Ok(true);
+                if is_compatible { Ok(Vec::new()) } else { found }
+            })?,
             (Err(why), _) => unusable(NewIs::Reader, why),
             (_, Err(why)) => unusable(NewIs::Writer, why),
         }
     }
 
+    fn bytes(&self) -> usize {
+        self.text.len() + self.imports.iter().map(|import| import.text.len()).sum::<usize>()
+    }
+
     fn graph(&self) -> Result<&Graph, String> {
-        let build = || {
-            let (root, imports) = documents(&self.text, &self.imports)?;
-            Graph::build(&root, &imports).map_err(shortened)
-        };
-        self.graph.get_or_init(build).as_ref().map_err(String::clone)
+        self.graph.get_or_init(|| self.build_graph(false)).as_ref().map_err(String::clone)
+    }
+
+    fn build_graph(&self, is_strict: bool) -> Result<Graph, String> {
+        let (root, imports) = documents(&self.text, &self.imports)?;
+        Graph::build(&root, &imports, is_strict).map_err(shortened)
     }
 
     fn validator(&self) -> Result<&Validator, String> {
@@ -140,7 +162,7 @@ impl Schema {
 type Document<'a> = (&'a str, Value);
 
 fn documents<'a>(text: &str, imports: &'a [Import]) -> Result<(Value, Vec<Document<'a>>), String> {
-    let parse = |text: &str| match parse_json(text)? {
+    let parse = |text: &str| match parse_json(text).or_else(|_| parse_json(&with_finite_numbers(text)))? {
         schema @ (Value::Object(_) | Value::Bool(_)) => Ok(schema),
         _ => Err("a JSON schema must be an object or a boolean".to_owned()),
     };

@@ -5,21 +5,26 @@
 //!
 //! Every check runs in two modes. A trial stops at the first mismatch and reports nothing. Only what fails its trial is
 //! checked again to report the findings.
+//!
+//! A change that fails here is still compatible if Confluent's registry calls it so. `structure` decides that.
 
 mod keywords;
+mod parts;
 mod rules;
+pub(super) mod structure;
+mod verdicts;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::fmt::Display;
 use std::mem;
 
 use super::graph::{ALL_TYPES, Graph, Id, Node, Types};
+use super::pattern::Matcher;
 use crate::compatibility::{CompareOptions, Incompatibility, MAX_FINDINGS, NewIs, Rule};
 use crate::limits::Budget;
+use verdicts::{STEPS_PER_VERDICT, Verdicts};
 
 const MAX_STEPS: usize = 20_000_000;
-/// A verdict is kept until the end, so it costs more than a lookup.
-const STEPS_PER_VERDICT: usize = 32;
 /// The nesting of subschemas, through `$ref` too.
 const MAX_DEPTH: usize = 2_000;
 
@@ -72,15 +77,6 @@ impl Union {
 /// Whether the schemas have changed roles, the reader's node, and the writer's values.
 type Question = (bool, Id, Data);
 
-enum Verdict {
-    /// The check is running. If a recursive schema meets the question again, it is assumed to hold.
-    Open {
-        is_assumed: bool,
-    },
-    Holds,
-    Fails,
-}
-
 /// A check of some of the writer's values. The number is the index of their branch.
 type Test<'t, 'a> = &'t dyn Fn(&mut Comparison<'a>, &Data, usize) -> Checked;
 
@@ -93,11 +89,9 @@ struct Comparison<'a> {
     options: CompareOptions,
     budget: Budget,
     depth: usize,
-    verdicts: HashMap<Question, Verdict>,
-    /// The questions that hold, in order. Those after a refuted assumption are forgotten.
-    held: Vec<Question>,
+    verdicts: Verdicts<Question>,
     reported: HashSet<Question>,
-    patterns: HashMap<&'a str, jsonschema::Validator>,
+    matcher: Matcher<'a>,
     is_trial: bool,
     path: Vec<String>,
     found: Vec<Incompatibility>,
@@ -119,10 +113,9 @@ pub(super) fn compare(
         options,
         budget: shared.start(MAX_STEPS),
         depth: 0,
-        verdicts: HashMap::new(),
-        held: Vec::new(),
+        verdicts: Verdicts::new(),
         reported: HashSet::new(),
-        patterns: HashMap::new(),
+        matcher: Matcher::new(reader, writer),
         is_trial: false,
         path: Vec::new(),
         found: Vec::new(),
@@ -263,28 +256,12 @@ impl<'a> Comparison<'a> {
                 self.trial(|this| this.check_data(reader, data))? || !self.reported.insert(question);
             return if is_done { Ok(()) } else { self.inside(&[], |this| this.node(reader, data)) };
         }
-        match self.verdicts.get_mut(&question) {
-            Some(Verdict::Fails) => return Err(Stop::Mismatch),
-            Some(Verdict::Holds) => return Ok(()),
-            Some(Verdict::Open { is_assumed }) => {
-                *is_assumed = true;
-                return Ok(());
-            }
-            None => self.budget.spend(STEPS_PER_VERDICT)?,
+        if let Some(holds) = self.verdicts.open(&question) {
+            return if holds { Ok(()) } else { Err(Stop::Mismatch) };
         }
-        self.verdicts.insert(question.clone(), Verdict::Open { is_assumed: false });
-        let held_before = self.held.len();
+        self.budget.spend(STEPS_PER_VERDICT)?;
         let result = self.inside(&[], |this| this.node(reader, data));
-        if result.is_ok() {
-            self.held.push(question.clone());
-            self.verdicts.insert(question, Verdict::Holds);
-        } else if let Some(Verdict::Open { is_assumed: true }) =
-            self.verdicts.insert(question, Verdict::Fails)
-        {
-            for doubtful in self.held.drain(held_before..) {
-                self.verdicts.remove(&doubtful);
-            }
-        }
+        self.verdicts.close(question, result.is_ok());
         result
     }
 
@@ -331,7 +308,9 @@ impl<'a> Comparison<'a> {
         test: Test<'_, 'a>,
     ) -> Checked<Option<(Data, usize)>> {
         for (index, branch) in union.branches(self.writer).iter().enumerate() {
-            let data = self.narrowed(data, &[*branch])?;
+            let mut data = self.narrowed(data, &[*branch])?;
+            // A branch may refer back to the subschema with the union, as in OpenAPI's inheritance.
+            data.unions.retain(|inner| *inner != union);
             if !self.inside(&[], |this| this.covers(&data, index, test))? {
                 return Ok(Some((data, index)));
             }

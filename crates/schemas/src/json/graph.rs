@@ -2,6 +2,9 @@
 //!
 //! Only the subschemas that the root reaches are read. A subschema that `$dynamicRef` makes depend on the way to it has
 //! one node for each set of dynamic anchors.
+//!
+//! Confluent's registry accepts some values and references that the specification forbids. So does the graph, unless it is
+//! built strictly.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ptr;
@@ -187,10 +190,11 @@ struct Builder<'a> {
     /// The scope after a resource is entered from a scope.
     entered: HashMap<(usize, usize), usize>,
     budget: Budget,
+    is_strict: bool,
 }
 
 impl Graph {
-    pub(super) fn build(root: &Value, imports: &[Document]) -> Result<Graph, String> {
+    pub(super) fn build(root: &Value, imports: &[Document], is_strict: bool) -> Result<Graph, String> {
         let (resolver, place) = Resolver::new(root, imports)?;
         let mut builder = Builder {
             resolver,
@@ -199,6 +203,7 @@ impl Graph {
             scopes: vec![BTreeMap::new()],
             entered: HashMap::new(),
             budget: Budget::new(MAX_WEIGHT),
+            is_strict,
         };
         builder.id(Source { place, scope: 0, label: "#" })?;
         let mut nodes = Vec::new();
@@ -258,11 +263,11 @@ impl<'a> Builder<'a> {
             _ => return Err("a subschema must be an object or a boolean".to_owned()),
         };
         let draft = self.resolver.resources[source.place.resource].draft;
-        let keywords = Keywords { keywords, draft };
+        let keywords = Keywords { keywords, draft, is_strict: self.is_strict };
         let mut node = Node { has_default: keywords.get("default").is_some(), ..Node::default() };
         self.references(source, keywords, &mut node)?;
         // Up to draft 7, a `$ref` replaces the keywords beside it.
-        if draft <= Draft::V7 && !node.all_of.is_empty() {
+        if draft < Draft::V2019 && !node.all_of.is_empty() {
             return Ok(node);
         }
         self.values(keywords, &mut node)?;
@@ -299,7 +304,11 @@ impl<'a> Builder<'a> {
         for keyword in ["$ref"].into_iter().chain(dynamic) {
             let Some(label) = keywords.read(keyword, "a string", Value::as_str)? else { continue };
             self.budget.spend(label.len() / BYTES_PER_STEP)?;
-            let mut place = self.resolver.resolve(source.place, label)?;
+            let resolve = if self.is_strict { Resolver::resolve_strictly } else { Resolver::resolve };
+            let mut place = match resolve(&mut self.resolver, source.place, label) {
+                Err(_) if keyword == "$recursiveRef" && !self.is_strict => continue,
+                place => place?,
+            };
             let anchor = label.split_once('#').map_or("", |(_, fragment)| fragment);
             let anchored =
                 |resource: usize| self.resolver.resources[resource].dynamic_anchors.get(anchor).copied();
@@ -351,14 +360,20 @@ impl<'a> Builder<'a> {
                 .collect()
         };
         node.all_of.extend(list("allOf", true)?);
-        (node.any_of, node.one_of) = (list("anyOf", false)?, list("oneOf", false)?);
-        for branches in [&mut node.any_of, &mut node.one_of] {
-            if branches.len() == 1 {
-                node.all_of.append(branches);
+        (node.any_of, node.one_of) =
+            (list("anyOf", !keywords.is_strict)?, list("oneOf", !keywords.is_strict)?);
+        for (keyword, branches) in [("anyOf", &mut node.any_of), ("oneOf", &mut node.one_of)] {
+            match branches.len() {
+                0 if keywords.get(keyword).is_some() => node.excluded = ALL_TYPES,
+                1 => node.all_of.append(branches),
+                _ => {}
             }
         }
         let is_tuple = keywords.get("items").is_some_and(Value::is_array);
-        if is_tuple || keywords.draft == Draft::V2020 {
+        // Confluent's Java clients read draft 2019-09 as 2020-12.
+        let has_early_prefix =
+            keywords.draft == Draft::V2019 && keywords.get("prefixItems").is_some_and(Value::is_array);
+        if is_tuple || has_early_prefix || keywords.draft == Draft::V2020 {
             node.prefix_items = list(if is_tuple { "items" } else { "prefixItems" }, true)?;
         }
         if let Some(rest) = keywords.get(if is_tuple { "additionalItems" } else { "items" }) {
@@ -386,16 +401,29 @@ impl<'a> Builder<'a> {
             [("properties", &mut node.properties), ("patternProperties", &mut node.pattern_properties)];
         for (keyword, map) in maps {
             for (name, value) in members(keyword)? {
+                let is_id =
+                    name == "$id" || name == "id" && matches!(keywords.draft, Draft::V4 | Draft::Unnumbered);
+                if is_id && keyword == "properties" && !is_schema(value) && !self.is_strict {
+                    continue;
+                }
                 map.insert(name.clone(), self.child(Source { label: name, ..source }, value)?);
             }
         }
         let known = if keywords.draft >= Draft::V2019 { 3 } else { 1 };
         for keyword in ["dependencies", "dependentRequired", "dependentSchemas"].into_iter().take(known) {
+            // Draft 2019-09 has replaced `dependencies`, so it may have any value there.
+            let is_optional = keyword == "dependencies" && keywords.draft >= Draft::V2019 && !self.is_strict;
+            if is_optional && !keywords.get(keyword).is_some_and(Value::is_object) {
+                continue;
+            }
             for (name, value) in members(keyword)? {
+                self.budget.spend(value.as_array().map_or(1, Vec::len))?;
+                if is_optional && !is_schema(value) && strings(value).is_none() {
+                    continue;
+                }
                 if value.is_array() {
                     let others =
                         strings(value).ok_or_else(|| format!("\"{keyword}\" must list property names"))?;
-                    self.budget.spend(value.as_array().map_or(0, Vec::len))?;
                     node.dependent_required.entry(name.clone()).or_default().extend(others);
                 } else {
                     node.dependent_schemas.insert(name.clone(), self.child(source, value)?);
@@ -412,6 +440,7 @@ impl<'a> Builder<'a> {
 struct Keywords<'a> {
     keywords: &'a Map<String, Value>,
     draft: Draft,
+    is_strict: bool,
 }
 
 impl<'a> Keywords<'a> {
@@ -433,7 +462,7 @@ impl<'a> Keywords<'a> {
     fn assertions(self, node: &mut Node) -> Result<(), String> {
         let named = |name: &Value| TYPE_NAMES.iter().find(|one| name == one.0).map(|one| one.1);
         let types = |value: &Value| match value {
-            Value::Array(names) if !names.is_empty() => {
+            Value::Array(names) if !(self.is_strict && names.is_empty()) => {
                 names.iter().try_fold(0, |all, one| Some(all | named(one)?))
             }
             name => named(name),
@@ -448,8 +477,12 @@ impl<'a> Keywords<'a> {
         let number = |value: &Value| value.as_number().map(integral);
         for (inclusive, exclusive) in [("minimum", "exclusiveMinimum"), ("maximum", "exclusiveMaximum")] {
             let bound = self.read(inclusive, "a number", number)?;
-            // In draft 4, the exclusive keyword is a flag on the other one.
-            match self.get(exclusive).and_then(Value::as_bool).filter(|_| self.draft == Draft::V4) {
+            // In draft 4, the exclusive keyword is a flag on the other one. Generators write that for other drafts too.
+            match self
+                .get(exclusive)
+                .and_then(Value::as_bool)
+                .filter(|_| self.draft == Draft::V4 || !self.is_strict)
+            {
                 Some(is_exclusive) => add(if is_exclusive { exclusive } else { inclusive }, bound),
                 None => {
                     add(inclusive, bound);
@@ -460,17 +493,30 @@ impl<'a> Keywords<'a> {
                 }
             }
         }
-        let positive = |value: &Value| number(value).filter(|number| number.as_f64() > Some(0.0));
-        add("multipleOf", self.read("multipleOf", "a number above 0", positive)?);
-        let count = |value: &Value| {
-            let count = value.as_f64().filter(|count| *count >= 0.0 && count.fract() == 0.0)?;
-            Some(Number::from(value.as_u64().unwrap_or(count as u64)))
+        let is_loose = !self.is_strict && self.draft >= Draft::V2019;
+        // The inner `None` is a value that is accepted and has no effect.
+        let divisor = |value: &Value| match value.as_f64()? {
+            0.0 => is_loose.then_some(None),
+            0.0.. => Some(number(value)),
+            negative => (!self.is_strict).then(|| number(&Value::from(-negative))),
+        };
+        add("multipleOf", self.read("multipleOf", "a number above 0", divisor)?.flatten());
+        let count = |value: &Value| match value.as_f64().filter(|count| is_loose || count.fract() == 0.0)? {
+            count @ 0.0.. => Some(Some(Number::from(value.as_u64().unwrap_or(count as u64)))),
+            _ => (!self.is_strict).then_some(None),
         };
         for (keyword, _) in COUNTS.into_iter().filter(|(_, since)| self.draft >= *since) {
-            add(keyword, self.read(keyword, "an integer of at least 0", count)?);
+            let is_unused = keyword.ends_with("Contains") && self.get("contains").is_none();
+            if self.is_strict || !is_unused {
+                add(keyword, self.read(keyword, "an integer of at least 0", count)?.flatten());
+            }
         }
         Ok(())
     }
+}
+
+fn is_schema(value: &Value) -> bool {
+    value.is_object() || value.is_boolean()
 }
 
 fn strings(value: &Value) -> Option<BTreeSet<String>> {
@@ -484,7 +530,7 @@ fn integral(number: &Number) -> Number {
 }
 
 /// Returns a value that prints like every value that JSON Schema considers equal.
-fn comparable(value: &Value) -> Value {
+pub(super) fn comparable(value: &Value) -> Value {
     match value {
         Value::Number(number) => Value::Number(integral(number)),
         Value::Array(items) => items.iter().map(comparable).collect(),

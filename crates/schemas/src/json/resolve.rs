@@ -1,7 +1,7 @@
 //! Finds the targets of `$ref`: in the schema, in its references, or in the drafts' own meta-schemas. Nothing is fetched.
 
 use std::collections::HashMap;
-use std::ptr;
+use std::{mem, ptr};
 
 use referencing::uri;
 use serde_json::Value;
@@ -41,6 +41,9 @@ pub(super) enum Draft {
     V4,
     V6,
     V7,
+    /// `http://json-schema.org/schema`, which is draft 4 for Confluent's registry and draft 7 for Karapace. It is read as
+    /// draft 7 with the `id` of draft 4.
+    Unnumbered,
     V2019,
     V2020,
 }
@@ -53,6 +56,7 @@ impl Draft {
             ("draft-04/", Draft::V4),
             ("draft-06/", Draft::V6),
             ("draft-07/", Draft::V7),
+            ("schema", Draft::Unnumbered),
             ("draft/2019-09/", Draft::V2019),
             ("draft/2020-12/", Draft::V2020),
         ];
@@ -64,6 +68,8 @@ impl Draft {
 pub(super) struct Resource<'a> {
     root: &'a Value,
     uri: String,
+    /// The index of the resource that is the whole document.
+    document: usize,
     pub(super) draft: Draft,
     anchors: HashMap<&'a str, &'a Value>,
     /// The targets of `$dynamicRef`. That of `$recursiveRef` has the empty name.
@@ -82,6 +88,8 @@ pub(super) struct Resolver<'a> {
     pub(super) resources: Vec<Resource<'a>>,
     by_uri: HashMap<String, usize>,
     by_root: HashMap<*const Value, usize>,
+    /// Whether the IDs under unknown keywords are indexed too.
+    has_all_ids: bool,
 }
 
 impl<'a> Resolver<'a> {
@@ -109,13 +117,54 @@ impl<'a> Resolver<'a> {
         Place { value, resource: self.by_root.get(&ptr::from_ref(value)).copied().unwrap_or(parent.resource) }
     }
 
-    pub(super) fn resolve(&mut self, from: Place<'a>, reference: &str) -> Result<Place<'a>, String> {
+    /// Finds a target by the rules of the specification.
+    pub(super) fn resolve_strictly(&mut self, from: Place<'a>, reference: &str) -> Result<Place<'a>, String> {
         let (name, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let resource = if name.is_empty() { from.resource } else { self.find(from, name)? };
-        let Resource { root, anchors, .. } = &self.resources[resource];
-        let root = Place { value: root, resource };
-        let fragment = percent_decoded(fragment);
-        let target = match fragment.strip_prefix('/') {
+        let target = self.lookup(resource, &percent_decoded(fragment));
+        target.ok_or_else(|| format!("the target of the $ref \"{reference}\" does not exist"))
+    }
+
+    /// Finds a target by the rules of the specification, or else where Confluent's registry finds it.
+    pub(super) fn resolve(&mut self, from: Place<'a>, reference: &str) -> Result<Place<'a>, String> {
+        let strictly = self.resolve_strictly(from, reference);
+        let found = strictly.or_else(|why| self.resolve_loosely(from, reference).ok_or(why));
+        if found.is_ok() || mem::replace(&mut self.has_all_ids, true) {
+            return found;
+        }
+        let known = self.by_uri.clone();
+        for index in 0..self.resources.len() {
+            if self.resources[index].document == index {
+                self.index(self.resources[index].root, index)?;
+            }
+        }
+        self.by_uri.extend(known);
+        self.resolve(from, reference)
+    }
+
+    fn resolve_loosely(&mut self, from: Place<'a>, reference: &str) -> Option<Place<'a>> {
+        let (name, fragment) = reference.split_once('#')?;
+        let resources = match name {
+            // Generators give each property an `$id`, and still mean the root of the document.
+            "" => [from.resource, self.resources[from.resource].document],
+            _ => [self.find(from, name).ok()?; 2],
+        };
+        let spellings = [percent_decoded(fragment), percent_decoded(&fragment.replace('+', " "))];
+        let find = |resource: usize, fragment: &str| {
+            let renamed =
+                || self.lookup(resource, &format!("/definitions/{}", fragment.strip_prefix("/$defs/")?));
+            let by_id = || self.anchored(resource, fragment);
+            self.lookup(resource, if fragment == "/" { "" } else { fragment }).or_else(renamed).or_else(by_id)
+        };
+        resources
+            .into_iter()
+            .find_map(|resource| spellings.iter().find_map(|fragment| find(resource, fragment)))
+    }
+
+    /// Follows a JSON pointer, or finds an anchor.
+    fn lookup(&self, resource: usize, fragment: &str) -> Option<Place<'a>> {
+        let root = Place { value: self.resources[resource].root, resource };
+        match fragment.strip_prefix('/') {
             _ if fragment.is_empty() => Some(root),
             Some(pointer) => pointer.split('/').try_fold(root, |place, step| {
                 let value = match place.value {
@@ -124,9 +173,12 @@ impl<'a> Resolver<'a> {
                 };
                 Some(self.inside(place, value?))
             }),
-            None => anchors.get(&*fragment).map(|value| Place { value, resource }),
-        };
-        target.ok_or_else(|| format!("the target of the $ref \"{reference}\" does not exist"))
+            None => self.anchored(resource, fragment),
+        }
+    }
+
+    fn anchored(&self, resource: usize, name: &str) -> Option<Place<'a>> {
+        self.resources[resource].anchors.get(name).map(|value| Place { value, resource })
     }
 
     fn find(&mut self, from: Place<'a>, name: &str) -> Result<usize, String> {
@@ -146,14 +198,20 @@ impl<'a> Resolver<'a> {
     fn add_document(&mut self, root: &'a Value, uri: &str, draft: Draft) -> Result<usize, String> {
         let draft = Draft::of(root).unwrap_or(draft);
         let id = id_of(root, draft).0;
-        let index =
-            self.add_resource(root, if id.is_empty() { uri.to_owned() } else { join(uri, id)? }, draft)?;
+        let own = if id.is_empty() { uri.to_owned() } else { join(uri, id)? };
+        let index = self.add_resource(root, own, draft, self.resources.len())?;
         self.by_uri.entry(uri.to_owned()).or_insert(index);
         self.index(root, index)?;
         Ok(index)
     }
 
-    fn add_resource(&mut self, root: &'a Value, uri: String, draft: Draft) -> Result<usize, String> {
+    fn add_resource(
+        &mut self,
+        root: &'a Value,
+        uri: String,
+        draft: Draft,
+        document: usize,
+    ) -> Result<usize, String> {
         let index = self.resources.len();
         if index == MAX_RESOURCES {
             return Err(format!("it has more than {MAX_RESOURCES} subschemas with an $id"));
@@ -164,34 +222,54 @@ impl<'a> Resolver<'a> {
         if draft == Draft::V2019 && root.get("$recursiveAnchor") == Some(&Value::Bool(true)) {
             dynamic_anchors.insert("", root);
         }
-        self.resources.push(Resource { root, uri, draft, anchors: HashMap::new(), dynamic_anchors });
+        self.resources.push(Resource {
+            root,
+            uri,
+            document,
+            draft,
+            anchors: HashMap::new(),
+            dynamic_anchors,
+        });
         Ok(index)
     }
 
     /// Records the IDs and anchors in a schema. The JSON parser limits the depth.
     fn index(&mut self, schema: &'a Value, mut resource: usize) -> Result<(), String> {
-        let Value::Object(keywords) = schema else { return Ok(()) };
-        let Resource { root, uri, draft, .. } = &self.resources[resource];
+        let keywords = match schema {
+            Value::Object(keywords) => keywords,
+            Value::Array(list) => return list.iter().try_for_each(|one| self.index(one, resource)),
+            _ => return Ok(()),
+        };
+        let Resource { uri, draft, document, .. } = &self.resources[resource];
         let draft = Draft::of(schema).unwrap_or(*draft);
         let (id, anchor) = id_of(schema, draft);
         // Up to draft 7, a `$ref` replaces the keywords beside it.
-        let is_replaced = draft <= Draft::V7 && keywords.contains_key("$ref");
-        if !id.is_empty() && !is_replaced && !ptr::eq(*root, schema) {
-            resource = self.add_resource(schema, join(uri, id)?, draft)?;
+        let is_replaced = draft < Draft::V2019 && keywords.contains_key("$ref");
+        if let Some(known) = self.by_root.get(&ptr::from_ref(schema)) {
+            resource = *known;
+        } else if !id.is_empty() && !is_replaced {
+            resource = self.add_resource(schema, join(uri, id)?, draft, *document)?;
         }
         let text = |keyword| keywords.get(keyword).and_then(Value::as_str);
-        let dynamic = text("$dynamicAnchor").filter(|_| draft == Draft::V2020);
+        let dynamic = text("$dynamicAnchor").filter(|_| draft >= Draft::V2019);
         let Resource { anchors, dynamic_anchors, .. } = &mut self.resources[resource];
-        anchors.extend([anchor, text("$anchor"), dynamic].into_iter().flatten().map(|name| (name, schema)));
-        dynamic_anchors.extend(dynamic.map(|name| (name, schema)));
+        for name in [anchor, text("$anchor"), dynamic].into_iter().flatten() {
+            if !self.has_all_ids || !anchors.contains_key(name) {
+                anchors.insert(name, schema);
+            }
+        }
+        if draft == Draft::V2020 && !self.has_all_ids {
+            dynamic_anchors.extend(dynamic.map(|name| (name, schema)));
+        }
         for (keyword, value) in keywords {
             match value {
                 Value::Object(named) if WITH_NAMED_SUBSCHEMAS.contains(&keyword.as_str()) => {
                     named.values().try_for_each(|one| self.index(one, resource))?;
                 }
-                _ if !WITH_SUBSCHEMAS.contains(&keyword.as_str()) => {}
-                Value::Array(list) => list.iter().try_for_each(|one| self.index(one, resource))?,
-                one => self.index(one, resource)?,
+                _ if self.has_all_ids || WITH_SUBSCHEMAS.contains(&keyword.as_str()) => {
+                    self.index(value, resource)?
+                }
+                _ => {}
             }
         }
         Ok(())
@@ -200,8 +278,12 @@ impl<'a> Resolver<'a> {
 
 /// Returns the parts of a schema's ID before and after `#`.
 fn id_of(schema: &Value, draft: Draft) -> (&str, Option<&str>) {
-    let id =
-        schema.get(if draft == Draft::V4 { "id" } else { "$id" }).and_then(Value::as_str).unwrap_or_default();
+    let id = match draft {
+        Draft::V4 => schema.get("id"),
+        Draft::Unnumbered => schema.get("$id").or_else(|| schema.get("id")),
+        _ => schema.get("$id"),
+    };
+    let id = id.and_then(Value::as_str).unwrap_or_default();
     id.split_once('#').map_or((id, None), |(uri, anchor)| (uri, Some(anchor)))
 }
 

@@ -2,12 +2,14 @@
 
 mod compare;
 mod generated;
+mod registries;
 
 use serde_json::{Map, Value, json};
 
 use crate::Format::Json;
+use crate::compatibility::NewIs;
 use crate::tests::{assert_fails, assert_prints_stably, on_small_stack, survives_mutations};
-use crate::{Import, Schema};
+use crate::{CompareBudget, CompareOptions, Import, Schema};
 
 const DRAFT_4: &str = "http://json-schema.org/draft-04/schema#";
 const DRAFT_2019: &str = "https://json-schema.org/draft/2019-09/schema";
@@ -27,6 +29,18 @@ fn imports() -> Vec<Import> {
 
 fn parse(schema: &Value) -> Schema {
     Schema::parse(Json, &schema.to_string(), &[]).unwrap()
+}
+
+/// The rules that the comparison of the data finds broken, whether or not Confluent's registry overlooks them.
+fn rules_by_data(reader: &Value, writer: &Value) -> Vec<&'static str> {
+    let [reader, writer] = [reader, writer].map(|schema| super::Graph::build(schema, &[], false).unwrap());
+    let budget = &mut CompareBudget::default();
+    let found = super::compare::compare(&reader, &writer, NewIs::Reader, CompareOptions::default(), budget);
+    found.unwrap().iter().map(|one| one.rule).collect()
+}
+
+fn accepts_all_data(reader: &Value, writer: &Value) -> bool {
+    rules_by_data(reader, writer).is_empty()
 }
 
 #[track_caller]
@@ -155,20 +169,31 @@ fn a_stored_schema_parses_even_if_a_new_one_would_be_refused() {
     refuses(json!({"properties": {"a": {"type": "int"}}}), "or an array of them (at a)");
     refuses(json!({"properties": {"a": "string"}}), "a subschema must be an object or a boolean (at a)");
     refuses(json!({"required": true}), "\"required\" must be an array");
-    refuses(json!({"minLength": -1}), "at least 0");
+    refuses(json!({"minLength": 1.5}), "an integer");
     refuses(json!({"multipleOf": 0}), "above 0");
-    refuses(json!({"anyOf": []}), "at least one schema");
-    refuses(json!({"exclusiveMinimum": true}), "is draft 4");
     refuses(json!({"$ref": "#/definitions/a"}), "does not exist");
     refuses(json!({"pattern": "("}), "the pattern \"(\" is not a regular expression");
-    refuses(json!({"patternProperties": {"(a{1000}b){1000}": {}}}), "too large");
+    let patterns: Value = (0..2_001).map(|index| json!({"pattern": format!("a{index}")})).collect();
+    refuses(json!({"anyOf": patterns}), "too many different patterns");
+    refuses(json!({"allOf": vec![true; 50_000]}), "more than 50000 subschemas");
 }
 
 #[test]
-fn cycles_chains_and_explosions_are_refused() {
+fn the_strict_check_has_the_rules_of_the_specification() {
+    assert_eq!(Schema::parse(Json, ORDER, &imports()).unwrap().check_strict(), Ok(()));
+    let refuses = |schema, why| assert_fails(parse(&schema).check_strict(), why);
+    refuses(json!({"minLength": -1}), "at least 0");
+    refuses(json!({"anyOf": []}), "at least one schema");
+    refuses(json!({"exclusiveMinimum": true}), "is draft 4");
+    refuses(json!({"pattern": r"\Qa"}), "not in the syntax of ECMA-262");
+}
+
+#[test]
+fn cycles_chains_and_explosions_are_registered_but_validate_nothing() {
     on_small_stack(|| {
         let refuses = |schema: Schema, why| {
-            assert_fails(schema.check_new(), why);
+            assert_eq!(schema.check_new(), Ok(()));
+            assert_fails(schema.check_strict(), why);
             assert_fails(schema.validate(b"1"), why);
         };
         refuses(parse(&json!({"$ref": "#"})), "form a cycle");
@@ -178,9 +203,7 @@ fn cycles_chains_and_explosions_are_refused() {
             chain(30, json!(true), |previous| json!({"allOf": [previous, previous]})),
             "expand to more than",
         );
-        refuses(parse(&json!({"allOf": vec![true; 50_000]})), "more than 50000 subschemas");
-        let patterns: Value = (0..2_001).map(|index| json!({"pattern": format!("a{index}")})).collect();
-        refuses(parse(&json!({"anyOf": patterns})), "too many different patterns");
+        refuses(parse(&json!({"patternProperties": {"(a{1000}b){1000}": {}}})), "too large");
     });
 }
 

@@ -6,13 +6,14 @@
 //! library's result is discarded.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Keyword, ValidationError};
 use serde_json::{Map, Value, json};
 
 use super::graph::{ALL_TYPES, BYTES_PER_STEP, Graph, Id, Node, type_names};
-use super::pattern;
+use super::pattern::{self, Patterns};
 use crate::limits::shortened;
 
 /// The nesting of `$ref`, `allOf` and the other keywords that stay on one value.
@@ -50,23 +51,26 @@ impl Validator {
     /// Needs a large stack.
     pub(super) fn compile(graph: &Graph) -> Result<Validator, String> {
         check_in_place(graph)?;
-        let metered = graph.nodes.iter().enumerate().filter(|(_, node)| node.weight > 0 && !is_alias(node));
+        let patterns = Patterns::of(graph)?;
+        let is_metered = |node: &Node| node.weight > 0 && node.excluded != ALL_TYPES && !is_alias(node);
+        let metered = graph.nodes.iter().enumerate().filter(|(_, node)| is_metered(node));
         let mut definitions = Map::new();
         for (id, node) in metered {
-            let members = [("if", json!({METER: id})), ("then", keywords(graph, node)?)];
+            let members = [("if", json!({METER: id})), ("then", keywords(graph, node, &patterns)?)];
             definitions.insert(id.to_string(), members.into_iter().collect());
         }
         let schema =
             [("allOf", Value::Array(vec![subschema(graph, 0)])), ("$defs", Value::Object(definitions))];
-        let meters: Vec<Meter> = graph.nodes.iter().map(Meter::of).collect();
-        let options = pattern::options(graph)?.with_keyword(METER, move |_, id, _| {
+        let meters =
+            graph.nodes.iter().map(|node| Meter::of(node, &patterns)).collect::<Result<Vec<_>, _>>()?;
+        let options = patterns.options.clone().with_keyword(METER, move |_, id, _| {
             let meter = id.as_u64().and_then(|id| meters.get(id as usize));
             Ok(Box::new(*meter.ok_or_else(|| ValidationError::custom("unknown subschema"))?))
         });
         let library = options.build(&schema.into_iter().collect()).map_err(|error| {
             shortened(match error.kind() {
                 ValidationErrorKind::Format { .. } => {
-                    format!("the pattern {} is not a regular expression, or is too large", error.instance())
+                    pattern::not_compiled(patterns.original(error.instance().as_str().unwrap_or_default()))
                 }
                 _ => error.to_string(),
             })
@@ -120,13 +124,13 @@ struct Meter {
 }
 
 impl Meter {
-    fn of(node: &Node) -> Meter {
-        let patterns =
-            pattern::Cost::of(node.pattern_properties.keys().chain(&node.pattern).map(String::as_str));
+    fn of(node: &Node, patterns: &Patterns) -> Result<Meter, String> {
+        let texts = node.pattern_properties.keys().chain(&node.pattern).map(|pattern| patterns.text(pattern));
+        let patterns = pattern::Cost::of(texts.collect::<Result<Vec<_>, _>>()?);
         // The library finds a string among many others by its hash.
         let hashed = node.values.as_ref().filter(|values| values.iter().all(|value| value.starts_with('"')));
         let weight = 1 + node.weight - hashed.map_or(0, |values| values.len());
-        Meter { weight, patterns, has_unique_items: node.has_unique_items }
+        Ok(Meter { weight, patterns, has_unique_items: node.has_unique_items })
     }
 
     fn steps(&self, value: &Value) -> usize {
@@ -240,9 +244,9 @@ fn subschema(graph: &Graph, mut id: Id) -> Value {
         id = graph.nodes[id].all_of[0];
     }
     match &graph.nodes[id] {
+        Node { excluded: ALL_TYPES, .. } => Value::Bool(false),
         Node { weight: 1.., .. } => json!({"$ref": format!("#/$defs/{id}")}),
         Node { excluded: 0, .. } => Value::Bool(true),
-        Node { excluded: ALL_TYPES, .. } => Value::Bool(false),
         node => json!({"type": type_keyword(node)}),
     }
 }
@@ -254,7 +258,7 @@ fn type_keyword(node: &Node) -> Value {
     }
 }
 
-fn keywords(graph: &Graph, node: &Node) -> Result<Value, String> {
+fn keywords(graph: &Graph, node: &Node, patterns: &Patterns) -> Result<Value, String> {
     let mut out = Map::new();
     let mut add = |keyword: &str, is_present: bool, value: Value| {
         if is_present {
@@ -262,7 +266,11 @@ fn keywords(graph: &Graph, node: &Node) -> Result<Value, String> {
         }
     };
     add("type", node.excluded != 0, type_keyword(node));
-    add("pattern", node.pattern.is_some(), json!(node.pattern));
+    add(
+        "pattern",
+        node.pattern.is_some(),
+        json!(node.pattern.as_ref().map(|one| patterns.text(one)).transpose()?),
+    );
     add("uniqueItems", node.has_unique_items, Value::Bool(true));
     add("required", !node.required.is_empty(), json!(node.required));
     add("dependentRequired", !node.dependent_required.is_empty(), json!(node.dependent_required));
@@ -285,9 +293,17 @@ fn keywords(graph: &Graph, node: &Node) -> Result<Value, String> {
     for (keyword, list) in lists {
         add(keyword, !list.is_empty(), list.iter().map(|id| subschema(graph, *id)).collect());
     }
+    let mut pattern_properties = BTreeMap::new();
+    for (pattern, id) in &node.pattern_properties {
+        let text = patterns.text(pattern)?;
+        // Two patterns can have one translation. The suffix matches the empty text, and keeps both.
+        let is_taken = pattern_properties.contains_key(text);
+        pattern_properties
+            .insert(if is_taken { format!("{text}(?:{id}){{0}}") } else { text.to_owned() }, *id);
+    }
     let maps = [
         ("properties", &node.properties),
-        ("patternProperties", &node.pattern_properties),
+        ("patternProperties", &pattern_properties),
         ("dependentSchemas", &node.dependent_schemas),
     ];
     for (keyword, map) in maps {

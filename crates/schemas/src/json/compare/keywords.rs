@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use serde_json::{Number, Value, json};
+use serde_json::Number;
 
 use super::rules::{self, BOUNDS, Bound, Members};
 use super::{Checked, Comparison, Data};
@@ -13,9 +13,6 @@ use crate::json::graph::{
     ALL_TYPES, ARRAY, BYTES_PER_STEP, FRACTION, Graph, Id, NUMBER, Node, OBJECT, STRING, Types, type_names,
 };
 use crate::json::pattern;
-
-/// The cost of compiling a pattern.
-const STEPS_PER_PATTERN: usize = 50_000;
 
 type Steps<'s> = &'s [&'s dyn Display];
 
@@ -170,7 +167,16 @@ impl<'a> Comparison<'a> {
                 // A branch of the writer may still name the property.
                 let is_excused = self.options.is_lenient && is_read && !is_written && data.unions.is_empty();
                 if !(is_excused && self.data(&values)?.nodes.is_empty()) {
-                    self.member(&rules::PROPERTIES, (is_read, is_written), schema, &values, steps)?;
+                    let rule = match node.required.contains(name) {
+                        false => "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                        true if has_default(self.reader, schema) => {
+                            "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL"
+                        }
+                        true => "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                    };
+                    let mut rules = rules::PROPERTIES;
+                    rules.added_to_open.name = rule;
+                    self.member(&rules, (is_read, is_written), schema, &values, steps)?;
                 }
             }
         }
@@ -207,11 +213,11 @@ impl<'a> Comparison<'a> {
 
     /// Returns the subschemas of a node that apply to a property.
     fn schemas_for(&mut self, graph: &'a Graph, id: Id, name: &str) -> Checked<Vec<Id>> {
-        let mut schemas = self.declared_for(graph, &graph.nodes[id], name)?;
+        let mut schemas = self.declared_for(&graph.nodes[id], name)?;
         if let Some(unevaluated) = graph.nodes[id].single("unevaluatedProperties") {
             for node in self.closure(graph, &[id])? {
                 let is_inner = !std::ptr::eq(node, &graph.nodes[id]);
-                if is_inner && rest(node).is_some() || !self.declared_for(graph, node, name)?.is_empty() {
+                if is_inner && rest(node).is_some() || !self.declared_for(node, name)?.is_empty() {
                     return Ok(schemas);
                 }
             }
@@ -220,11 +226,11 @@ impl<'a> Comparison<'a> {
         Ok(schemas)
     }
 
-    fn declared_for(&mut self, graph: &Graph, node: &'a Node, name: &str) -> Checked<Vec<Id>> {
+    fn declared_for(&mut self, node: &'a Node, name: &str) -> Checked<Vec<Id>> {
         self.budget.spend(1 + name.len() / BYTES_PER_STEP)?;
         let mut schemas = Vec::from_iter(node.properties.get(name).copied());
         for (pattern, schema) in &node.pattern_properties {
-            if self.matches(graph, pattern, name)? {
+            if self.matcher.matches(pattern, name, &mut self.budget)? {
                 schemas.push(*schema);
             }
         }
@@ -232,18 +238,6 @@ impl<'a> Comparison<'a> {
             schemas.extend(node.single("additionalProperties"));
         }
         Ok(schemas)
-    }
-
-    fn matches(&mut self, graph: &Graph, pattern: &'a str, name: &str) -> Checked<bool> {
-        self.budget.spend(pattern.len() / BYTES_PER_STEP + 1 + pattern::Cost::of([pattern]).steps(name))?;
-        if !self.patterns.contains_key(pattern) {
-            self.budget.spend(STEPS_PER_PATTERN)?;
-            let compiled = pattern::options(graph)?.build(&json!({"pattern": pattern}));
-            let invalid =
-                |_| format!("the pattern \"{pattern}\" is not a regular expression, or is too large");
-            self.patterns.insert(pattern, compiled.map_err(invalid)?);
-        }
-        Ok(self.patterns[pattern].is_valid(&Value::from(name)))
     }
 
     /// Checks the properties that neither schema names. Different patterns are assumed to match different names.
@@ -310,7 +304,7 @@ impl<'a> Comparison<'a> {
         let Some(pattern) = &node.pattern else { return Ok(false) };
         let is_alone = node.excluded & STRING == 0 && node.weight == 1 + pattern.len() / BYTES_PER_STEP;
         let is_anchored = pattern.contains(['^', '$']) || pattern::backtracks(pattern);
-        Ok(is_alone && !is_anchored && self.matches(self.reader, pattern, "")?)
+        Ok(is_alone && !is_anchored && self.matcher.matches(pattern, "", &mut self.budget)?)
     }
 
     /// Checks the subschema for additional properties or items.
@@ -490,7 +484,7 @@ fn order(one: &Number, other: &Number) -> Ordering {
 }
 
 /// Both numbers are above 0. The tolerance is for decimal fractions, which binary numbers do not hold exactly.
-fn divides(divisor: &Number, number: &Number) -> bool {
+pub(super) fn divides(divisor: &Number, number: &Number) -> bool {
     if let (Some(divisor), Some(number)) = (divisor.as_u64(), number.as_u64()) {
         return number.is_multiple_of(divisor);
     }

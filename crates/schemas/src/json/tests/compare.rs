@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{DRAFT_4, DRAFT_2020, chain, parse};
+use super::{DRAFT_4, DRAFT_2020, chain, parse, rules_by_data};
 use crate::Format::Json;
 use crate::tests::{assert_fails, broken_rules, on_small_stack};
 use crate::{CompareOptions, Compatibility, Import, Schema};
@@ -17,6 +17,13 @@ fn reads(reader: &Value, writer: &Value, rules: &[&str]) {
 fn tightens(loose: Value, tight: Value, rules: &[&str]) {
     reads(&loose, &tight, &[]);
     reads(&tight, &loose, rules);
+}
+
+/// Like `tightens`, for a change that Confluent's registry overlooks. Its rules are reported only beside others.
+#[track_caller]
+fn tightens_unnoticed(loose: Value, tight: Value, rules: &[&str]) {
+    tightens(loose.clone(), tight.clone(), &[]);
+    assert_eq!((rules_by_data(&loose, &tight), &rules_by_data(&tight, &loose)[..]), (Vec::new(), rules));
 }
 
 fn of(ty: &str) -> Value {
@@ -59,7 +66,7 @@ fn bounds() {
         tightens(json!({}), json!({&upper: 1}), &[&format!("MAX{rule}_ADDED")]);
         tightens(json!({&upper: 2}), json!({&upper: 1}), &[&format!("MAX{rule}_DECREASED")]);
     }
-    tightens(
+    tightens_unnoticed(
         json!({"maximum": 9007199254740993u64}),
         json!({"maximum": 9007199254740992u64}),
         &["MAXIMUM_DECREASED"],
@@ -77,7 +84,7 @@ fn bounds() {
 #[test]
 fn open_closed_and_partly_open_objects() {
     let a = || json!({"a": of("integer")});
-    tightens(json!({}), json!({"properties": a()}), &["PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"]);
+    tightens(json!({}), json!({"properties": a()}), &["OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"]);
     reads(&json!({"properties": {"a": {"title": "any"}}}), &json!({}), &[]);
     tightens(closed(a()), closed(json!({})), &["PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"]);
     tightens(of("object"), closed(json!({})), &["ADDITIONAL_PROPERTIES_REMOVED"]);
@@ -97,16 +104,20 @@ fn open_closed_and_partly_open_objects() {
         &closed(a()),
         &["PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", "TYPE_CHANGED"],
     );
-    tightens(matching("number"), matching("integer"), &["TYPE_NARROWED"]);
-    tightens(matching("null"), json!({"additionalProperties": false}), &["PATTERN_PROPERTY_REMOVED"]);
+    tightens_unnoticed(matching("number"), matching("integer"), &["TYPE_NARROWED"]);
+    tightens_unnoticed(
+        matching("null"),
+        json!({"additionalProperties": false}),
+        &["PATTERN_PROPERTY_REMOVED"],
+    );
     tightens(json!({}), json!({"patternProperties": {"^a": false}}), &["PATTERN_PROPERTY_ADDED"]);
     tightens(json!({}), json!({"propertyNames": {"pattern": "^a*$"}}), &["PROPERTY_NAMES_ADDED"]);
     reads(&json!({"propertyNames": {"pattern": "a*"}}), &json!({}), &[]);
     let sealed = |properties| json!({"$schema": DRAFT_2020, "allOf": [{"properties": properties}], "unevaluatedProperties": false});
-    tightens(sealed(a()), sealed(json!({})), &["PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"]);
+    tightens_unnoticed(sealed(a()), sealed(json!({})), &["PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"]);
     let mut unsealed = sealed(json!({}));
     unsealed["allOf"][0]["additionalProperties"] = json!(true);
-    tightens(unsealed, sealed(json!({})), &["ADDITIONAL_PROPERTIES_REMOVED"]);
+    tightens_unnoticed(unsealed, sealed(json!({})), &["ADDITIONAL_PROPERTIES_REMOVED"]);
 }
 
 #[test]
@@ -141,7 +152,11 @@ fn arrays_and_tuples() {
     let newer = json!({"$schema": DRAFT_2020, "prefixItems": [of("integer")], "items": false});
     tightens(json!({"items": of("integer")}), newer, &["ADDITIONAL_ITEMS_REMOVED"]);
     tightens(json!({}), json!({"contains": of("null")}), &["CONTAINS_ADDED"]);
-    tightens(json!({"contains": of("number")}), json!({"contains": of("integer")}), &["CONTAINS_CHANGED"]);
+    tightens_unnoticed(
+        json!({"contains": of("number")}),
+        json!({"contains": of("integer")}),
+        &["CONTAINS_CHANGED"],
+    );
 }
 
 #[test]
@@ -161,7 +176,7 @@ fn combined_schemas() {
     tightens(json!({"not": int}), json!({"not": number}), &["NOT_TYPE_EXTENDED"]);
     let condition = |then| json!({"if": {"minimum": 0}, "then": then});
     tightens(json!({}), condition(&int), &["CONDITION_ADDED"]);
-    tightens(condition(&number), condition(&int), &["TYPE_NARROWED"]);
+    tightens_unnoticed(condition(&number), condition(&int), &["TYPE_NARROWED"]);
 }
 
 #[test]
@@ -169,6 +184,12 @@ fn references_are_followed() {
     let tree = |ty| closed(json!({"value": of(ty), "children": {"items": {"$ref": "#"}}}));
     tightens(tree("number"), tree("integer"), &["TYPE_NARROWED"]);
     tightens(json!({"$ref": "#/$defs/a", "$defs": {"a": of("number")}}), of("integer"), &["TYPE_NARROWED"]);
+    let parent = |ty| {
+        let child = json!({"allOf": [{"$ref": "#"}, {"properties": {"a": of(ty)}}]});
+        json!({"oneOf": [child, of("null")]})
+    };
+    reads(&parent("number"), &parent("integer"), &[]);
+    assert_ne!(broken_rules(&parse(&parent("integer")), &parse(&parent("number"))), [""; 0]);
     let importing = |ty| {
         Schema::parse(Json, r#"{"items":{"$ref":"a"}}"#, &[Import::new("a", of(ty).to_string())]).unwrap()
     };
@@ -204,7 +225,7 @@ fn a_new_property_of_an_open_object_is_explained_or_allowed_by_lenient() {
     let [added] = &check(&new, &old, CompareOptions::default())[..] else { panic!() };
     assert_eq!(
         (added.rule, &*added.path),
-        ("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", "#/properties/address/properties/zip")
+        ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", "#/properties/address/properties/zip")
     );
     assert!(
         added.problem.starts_with("the old schema allows additional properties with any value"),
@@ -218,6 +239,12 @@ fn a_new_property_of_an_open_object_is_explained_or_allowed_by_lenient() {
 
     let required = user(json!({"properties": {"zip": of("string")}, "required": ["zip"]}));
     assert_eq!(check(&required, &old, lenient)[0].rule, "REQUIRED_ATTRIBUTE_ADDED");
+    let found = check(&required, &old, CompareOptions::default());
+    assert_eq!(found[1].rule, "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL");
+    let defaulted =
+        user(json!({"properties": {"zip": {"type": "string", "default": ""}}, "required": ["zip"]}));
+    let found = check(&defaulted, &old, CompareOptions::default());
+    assert_eq!(found[0].rule, "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL");
     let in_branch = user(json!({"anyOf": [{"properties": {"zip": of("integer")}}, of("null")]}));
     assert_eq!(check(&new, &in_branch, lenient)[0].rule, "TYPE_CHANGED");
 }
@@ -235,7 +262,10 @@ fn findings_depth_and_work_are_bounded() {
         assert_eq!(backward(doubling(600, "number"), doubling(600, "integer")), Ok(Vec::new()));
         let found = backward(doubling(600, "integer"), doubling(600, "number")).unwrap();
         assert!(found[0].path.contains("/…/") && found[0].path.ends_with("/properties/a"), "{}", found[0]);
-        assert_fails(backward(doubling(700, "number"), doubling(700, "integer")), "more than 2000 levels");
+        assert_fails(
+            backward(doubling(1_100, "number"), doubling(1_100, "integer")),
+            "more than 2000 levels",
+        );
 
         // Each branch is found only after all others are tried.
         let branches = |order: Vec<usize>| {

@@ -1,11 +1,16 @@
 //! Generated pairs of schemas, against the `jsonschema` crate on the original text.
 //!
 //! They have no defaults and no `oneOf`, because the rules for those accept some changes that reject data.
+//!
+//! A change that Confluent's registry overlooks is compatible too, although it rejects data. The first test therefore covers
+//! the comparison of the data alone. The second covers the whole verdict, without what that registry overlooks: subschemas
+//! without a `type`, `required` names that `properties` lacks or leaves empty, `patternProperties`, `propertyNames`,
+//! `contains`, `if`, `connect.type`, `unevaluated...` beside other subschemas, and the keywords that a draft lacks.
 
 use ottla_base::random::Random;
 use serde_json::{Value, json};
 
-use super::{DRAFT_2020, parse};
+use super::{DRAFT_2020, accepts_all_data, parse};
 use crate::tests::{Choices, assert_prints_stably, broken_rules};
 use crate::{Format, Import, Schema};
 
@@ -52,6 +57,39 @@ fn generate(choices: &mut Choices, seed: u64, depth: usize, may_recurse: bool) -
     schema
 }
 
+/// Generates a schema in which Confluent's registry overlooks nothing.
+fn generate_typed(choices: &mut Choices, seed: u64, depth: usize) -> Value {
+    let number = choices.pick(seed, 0, 3);
+    let variant = choices.pick(seed, 1, 2);
+    let kind = choices.pick(seed, 2, if depth < 3 { 9 } else { 3 });
+    let mut child = |step| generate_typed(choices, Choices::seed(seed, step), depth + 1);
+    match kind {
+        0 => {
+            json!({"type": (["integer", "number"][variant]), (["minimum", "maximum", "multipleOf"][number]): 1 + variant})
+        }
+        1 => json!({"type": "string", (["minLength", "maxLength"][variant]): number}),
+        2 => json!({"type": "integer", "enum": &[0, 1, 2][number..]}),
+        3 | 4 => {
+            let rest = [json!(true), json!(false), child(5)][number].clone();
+            let properties = json!({"a": child(3), (NAMES[kind - 2]): child(4)});
+            json!({"type": "object", "properties": properties, "required": &["a"][variant..], "additionalProperties": rest})
+        }
+        5 => json!({"type": "array", "items": child(3), "minItems": number}),
+        6 => {
+            let tuple: Value = (0..=number).map(|step| child(3 + step)).collect();
+            json!({"type": "array", "items": tuple, "additionalItems": variant == 0})
+        }
+        7 => {
+            json!({(["anyOf", "allOf"][variant]): (0..=number).map(|step| child(3 + step)).collect::<Value>()})
+        }
+        _ => json!({"not": child(3)}),
+    }
+}
+
+fn seeds() -> u64 {
+    std::env::var("SCHEMA_MUTATIONS").map_or(400, |seeds| seeds.parse().unwrap())
+}
+
 fn value(random: &mut Random, depth: usize) -> Value {
     match random.index(if depth < 3 { 5 } else { 2 }) {
         0 => json!([0, 1, 2, 3, 0.5, 1.5, null])[random.index(7)].clone(),
@@ -66,7 +104,7 @@ fn a_compatible_reader_accepts_all_values_of_the_writer() {
     let (mut compatible, mut incompatible) = (0, 0);
     let mut random = Random::new(1);
     let values: Vec<_> = (0..150).map(|_| value(&mut random, 0)).collect();
-    for seed in 0..std::env::var("SCHEMA_MUTATIONS").map_or(400, |seeds| seeds.parse().unwrap()) {
+    for seed in 0..seeds() {
         let version = |number| {
             let mut schema =
                 generate(&mut Choices(Random::new(seed * 2 + number)), Random::new(seed).bits(), 0, false);
@@ -81,7 +119,8 @@ fn a_compatible_reader_accepts_all_values_of_the_writer() {
         let wrapper = Schema::parse(Format::Json, &wrapper, &[Import::new("w", writer.to_string())]).unwrap();
         assert_eq!(broken_rules(&wrapper, &parsed), [""; 0], "seed {seed}: {writer}");
 
-        let is_compatible = broken_rules(&parse(&reader), &parsed).is_empty();
+        let is_compatible = accepts_all_data(&reader, &writer);
+        assert!(!is_compatible || broken_rules(&parse(&reader), &parsed).is_empty(), "seed {seed}");
         let [reads, writes] = [&reader, &writer].map(|schema| jsonschema::validator_for(schema).unwrap());
         for (index, value) in values.iter().enumerate() {
             let is_written = writes.is_valid(value);
@@ -101,4 +140,24 @@ fn a_compatible_reader_accepts_all_values_of_the_writer() {
         incompatible += usize::from(!is_compatible);
     }
     assert!(compatible > 40 && incompatible > 40, "{compatible} {incompatible}");
+}
+
+#[test]
+fn only_what_confluent_overlooks_lets_a_compatible_reader_reject_values() {
+    let mut compatible = 0;
+    let mut random = Random::new(2);
+    let values: Vec<_> = (0..150).map(|_| value(&mut random, 0)).collect();
+    for seed in 0..2 * seeds() {
+        let version = |number| {
+            generate_typed(&mut Choices(Random::new(seed * 2 + number)), Random::new(seed).bits(), 0)
+        };
+        let (reader, writer) = (version(0), version(1));
+        if reader != writer && broken_rules(&parse(&reader), &parse(&writer)).is_empty() {
+            compatible += 1;
+            let [reads, writes] = [&reader, &writer].map(|schema| jsonschema::draft7::new(schema).unwrap());
+            let rejected = values.iter().find(|value| writes.is_valid(value) && !reads.is_valid(value));
+            assert_eq!(rejected, None, "seed {seed}: {reader} {writer}");
+        }
+    }
+    assert!(compatible > 30, "{compatible}");
 }
