@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::path::Path;
 
 use ottla_kerberos::{ConfigFiles, KerberosError, Krb5Config};
 
@@ -50,17 +49,22 @@ pub fn name_servers() -> io::Result<Vec<String>> {
     Ok(addresses.map(str::to_owned).collect())
 }
 
-/// The source of the Kerberos configuration, chosen as a JVM does.
+/// The source of the Kerberos configuration, chosen as a JVM does. Java ignores `KRB5_CONFIG`, so that applies only
+/// where Java would find no file: a node must not get another default realm than Apache Kafka had on the same host.
 #[derive(Debug, Clone)]
 pub(super) struct ConfigSource {
-    /// `None` if no file is named and none of the usual ones exists.
-    path: Option<String>,
+    /// Empty if no file is named and none of the usual ones exists.
+    paths: Vec<String>,
     /// The default realm, and its KDCs separated by colons.
     realm: Option<(String, String)>,
 }
 
 impl ConfigSource {
-    pub(super) fn of(properties: &SystemProperties, java_home: Option<String>) -> Result<ConfigSource> {
+    pub(super) fn of(
+        properties: &SystemProperties,
+        variable: &dyn Fn(&str) -> Option<String>,
+        exists: &dyn Fn(&str) -> bool,
+    ) -> Result<ConfigSource> {
         let property = |name: &str| properties.get(name).filter(|value| !value.is_empty()).map(str::to_owned);
         let realm = match (property("java.security.krb5.realm"), property("java.security.krb5.kdc")) {
             (Some(realm), Some(kdcs)) => Some((realm, kdcs)),
@@ -71,21 +75,46 @@ impl ConfigSource {
                 ));
             }
         };
-        let usual = java_home.map(|home| format!("{home}/conf/security/krb5.conf"));
+        let usual = variable("JAVA_HOME").map(|home| format!("{home}/conf/security/krb5.conf"));
         let mut usual = usual.into_iter().chain([SYSTEM_CONFIG.to_owned()]);
-        let path =
-            property("java.security.krb5.conf").or_else(|| usual.find(|path| Path::new(path).exists()));
-        Ok(ConfigSource { path, realm })
+        let paths = match property("java.security.krb5.conf").or_else(|| usual.find(|path| exists(path))) {
+            Some(path) => vec![path],
+            None => {
+                let list = variable("KRB5_CONFIG").unwrap_or_default();
+                list.split(':').filter(|path| exists(path)).map(str::to_owned).collect()
+            }
+        };
+        Ok(ConfigSource { paths, realm })
     }
 
     pub(super) fn load(&self) -> Result<Krb5Config> {
-        let config = match &self.path {
-            Some(path) => Krb5Config::load(path, &Disk)?,
-            None => Krb5Config::parse("")?,
-        };
+        let paths: Vec<&str> = self.paths.iter().map(String::as_str).collect();
+        let config = Krb5Config::load_list(&paths, &Disk)?;
         Ok(match &self.realm {
             Some((realm, kdcs)) => config.with_default_realm(realm, &kdcs.split(':').collect::<Vec<_>>()),
             None => config,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_mit_kerberos_applies_where_java_finds_no_file() {
+        let paths = |options: &str, existing: &[&str]| {
+            let variable = |name: &str| match name {
+                "KAFKA_OPTS" => Some(options.to_owned()),
+                "KRB5_CONFIG" => Some("/a:/gone::/b".to_owned()),
+                _ => None,
+            };
+            let exists = |path: &str| existing.contains(&path);
+            ConfigSource::of(&SystemProperties::read(&variable), &variable, &exists).unwrap().paths
+        };
+        assert_eq!(paths("", &["/a", "/b"]), ["/a", "/b"]);
+        assert_eq!(paths("", &["/a", SYSTEM_CONFIG]), [SYSTEM_CONFIG]);
+        assert_eq!(paths("-Djava.security.krb5.conf=/named", &["/a", SYSTEM_CONFIG]), ["/named"]);
+        assert!(paths("", &[]).is_empty());
     }
 }

@@ -1,5 +1,7 @@
 //! The options of `Krb5LoginModule`. As in Java, unknown ones are ignored.
 
+use std::path::Path;
+
 use ottla_kerberos::{Credential, KerberosError, Keys, Krb5Config, PrincipalName};
 
 use super::Result;
@@ -38,7 +40,7 @@ impl LoginOptions {
             return Err(KerberosError::invalid(why));
         }
         let properties = SystemProperties::read(variable);
-        let source = ConfigSource::of(&properties, variable("JAVA_HOME"))?;
+        let source = ConfigSource::of(&properties, variable, &|path| Path::new(path).exists())?;
         let config = source.load()?;
         let option = |key: &str| entry.option(key).filter(|value| !value.is_empty());
         let flag = |key: &str| option(key).map(|value| value.eq_ignore_ascii_case("true"));

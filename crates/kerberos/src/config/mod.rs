@@ -1,17 +1,15 @@
 //! `krb5.conf`, in the profile format of MIT Kerberos. Unknown sections and keys are ignored. Of several values of
 //! one key, the first counts, except in lists such as `kdc`.
 
+mod profile;
+
 use std::io;
 use std::time::Duration;
 
 use crate::crypto::EncryptionType::{self, Aes128Sha1, Aes128Sha256, Aes256Sha1, Aes256Sha384};
 use crate::error::{ErrorKind, KerberosError, Result};
+use profile::Profile;
 
-/// Limits on includes, which may form a cycle.
-const MAX_INCLUDE_DEPTH: usize = 8;
-const MAX_FILES: usize = 256;
-/// The limit on nested braces. Real files have two levels.
-const MAX_NESTING: usize = 8;
 const KDC_PORT: u16 = 88;
 const DEFAULTS: &str = "libdefaults";
 
@@ -52,87 +50,11 @@ pub struct Krb5Config {
     permitted: Vec<EncryptionType>,
 }
 
-/// Each value with its path: the section, any subsections, and the key.
-#[derive(Debug, Clone, Default)]
-struct Profile {
-    values: Vec<(Vec<String>, String)>,
-    files: usize,
-}
-
 impl Profile {
-    fn include(&mut self, path: &str, files: &dyn ConfigFiles, depth: usize) -> Result<()> {
-        self.files += 1;
-        if depth > MAX_INCLUDE_DEPTH || self.files > MAX_FILES {
-            return Err(KerberosError::invalid(format!("{path}: too many includes; check them for a cycle")));
-        }
-        let text = files.read(path).map_err(|error| KerberosError::invalid(format!("{path}: {error}")))?;
-        self.read(&text, files, depth).map_err(|error| error.context(path))
-    }
-
-    fn include_directory(&mut self, directory: &str, files: &dyn ConfigFiles, depth: usize) -> Result<()> {
-        let names = files.list(directory);
-        let mut names = names.map_err(|error| KerberosError::invalid(format!("{directory}: {error}")))?;
-        // This leaves out the backups of editors and package managers.
-        let is_plain = |name: &str| name.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c));
-        names.retain(|name| is_plain(name) || name.ends_with(".conf") && !name.starts_with('.'));
-        names.sort_unstable();
-        let directory = directory.trim_end_matches('/');
-        names.iter().try_for_each(|name| self.include(&format!("{directory}/{name}"), files, depth))
-    }
-
-    fn read(&mut self, text: &str, files: &dyn ConfigFiles, depth: usize) -> Result<()> {
-        let mut path: Vec<String> = Vec::new();
-        let mut lines = text.lines().map(str::trim).zip(1..).peekable();
-        while let Some((line, number)) = lines.next() {
-            let wrong = |why: &str| Err(KerberosError::invalid(format!("line {number}: {why}")));
-            let directive = line.split_once(char::is_whitespace).map(|(word, rest)| (word, rest.trim()));
-            if line.starts_with(['#', ';']) {
-                continue;
-            } else if let Some(("include", file)) = directive {
-                self.include(file, files, depth + 1)?;
-            } else if let Some(("includedir", directory)) = directive {
-                self.include_directory(directory, files, depth + 1)?;
-            } else if let Some(rest) = line.strip_prefix('[') {
-                match rest.split_once(']') {
-                    _ if path.len() > 1 => return wrong("a section starts before a closing brace"),
-                    Some((section, _)) => path = vec![section.trim().to_ascii_lowercase()],
-                    None => return wrong("the section's name lacks its closing bracket"),
-                }
-            } else if line.starts_with('}') {
-                if path.len() < 2 {
-                    return wrong("a closing brace has no opening brace");
-                }
-                path.pop();
-            } else if let Some((key, value)) = line.split_once('=').filter(|_| !path.is_empty()) {
-                let (key, value) = (key.trim().trim_end_matches('*').to_owned(), value.trim());
-                if value == "{" || value.is_empty() && lines.next_if(|(next, _)| *next == "{").is_some() {
-                    if path.len() > MAX_NESTING {
-                        return wrong("braces are nested too deeply");
-                    }
-                    path.push(key);
-                } else {
-                    let unquoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
-                    self.values.push(([&path[..], &[key]].concat(), unquoted.unwrap_or(value).to_owned()));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn all<'a>(&'a self, path: &[&str]) -> Vec<&'a str> {
-        self.values.iter().filter(|(known, _)| known == path).map(|(_, value)| value.as_str()).collect()
-    }
-
-    fn first(&self, path: &[&str]) -> Option<&str> {
-        self.all(path).first().copied().filter(|value| !value.is_empty())
-    }
-
-    /// Returns a duration in `[libdefaults]`. A number without a unit counts in `unit_ms`.
-    fn duration_ms(&self, key: &str, unit_ms: i64, default_ms: i64) -> Result<i64> {
-        let Some(text) = self.first(&[DEFAULTS, key]) else { return Ok(default_ms) };
-        duration_ms(text, unit_ms).ok_or_else(|| {
-            KerberosError::invalid(format!("{key} = {text} is not a duration such as 300, 5m or 1d 12h"))
-        })
+    /// Returns a duration in `[libdefaults]`, or `None` if it is missing or malformed. A number without a unit counts
+    /// in `unit_ms`.
+    fn duration_ms(&self, key: &str, unit_ms: i64) -> Option<i64> {
+        duration_ms(self.first(&[DEFAULTS, key])?, unit_ms)
     }
 
     /// Returns the supported types in a list of encryption types, or `default` if the key is not set.
@@ -171,28 +93,33 @@ fn words(list: &str) -> impl Iterator<Item = &str> {
     list.split([' ', '\t', ',']).filter(|word| !word.is_empty())
 }
 
-/// Parses `300`, `1d 2h 3m 4s` or `h:m[:s]`.
+/// Parses `300`, `1d 2h 3m 4s`, `h:m[:s]` or `d-h:m:s`. A unit may be a word, as in `24hours`.
 fn duration_ms(text: &str, unit_ms: i64) -> Option<i64> {
+    const DAY_MS: i64 = 86_400_000;
     let number = |digits: &str| digits.trim().parse::<u32>().ok().map(i64::from);
     if let Some(count) = number(text) {
         return Some(count * unit_ms);
     }
-    let mut total: i64 = 0;
     if text.contains(':') {
+        let (days, time) = text.split_once('-').unwrap_or(("0", text));
+        let mut total = number(days)? * DAY_MS;
         let mut units = [3_600_000, 60_000, 1_000].into_iter();
-        for part in text.split(':') {
+        for part in time.split(':') {
             total += number(part)? * units.next()?;
         }
         return Some(total);
     }
+    let mut total = 0;
+    let mut units = [('d', DAY_MS), ('h', 3_600_000), ('m', 60_000), ('s', 1_000)].into_iter();
     let mut rest = text;
-    for (letter, unit_ms) in [('d', 86_400_000), ('h', 3_600_000), ('m', 60_000), ('s', 1_000)] {
-        if let Some((digits, after)) = rest.split_once(letter) {
-            total += number(digits)? * unit_ms;
-            rest = after;
-        }
+    while !rest.is_empty() {
+        let (digits, word) = rest.split_at(rest.find(char::is_alphabetic)?);
+        let (_, unit_ms) =
+            units.find(|(letter, _)| word.starts_with([*letter, letter.to_ascii_uppercase()]))?;
+        total += number(digits)? * unit_ms;
+        rest = word.trim_start_matches(char::is_alphabetic);
     }
-    rest.is_empty().then_some(total)
+    Some(total)
 }
 
 /// Parses `host`, `host:port` or `[address]:port`. Returns `None` for the URL of a KDC proxy.
@@ -215,9 +142,7 @@ impl Krb5Config {
     /// # Errors
     /// The text is malformed, or permits no supported encryption type.
     pub fn parse(text: &str) -> Result<Krb5Config> {
-        let mut profile = Profile::default();
-        profile.read(text, &NoFiles, 0)?;
-        Krb5Config::of(profile)
+        Krb5Config::of(Profile::parse(text, &NoFiles)?)
     }
 
     /// Reads the file at `path` and the files that it includes.
@@ -225,16 +150,29 @@ impl Krb5Config {
     /// # Errors
     /// As [`Krb5Config::parse`], or a file cannot be read.
     pub fn load(path: &str, files: &dyn ConfigFiles) -> Result<Krb5Config> {
-        let mut profile = Profile::default();
-        profile.include(path, files, 0)?;
-        Krb5Config::of(profile).map_err(|error| error.context(path))
+        Krb5Config::load_list(&[path], files)
+    }
+
+    /// Reads a list of files, as in `KRB5_CONFIG`. The earlier ones take precedence.
+    ///
+    /// # Errors
+    /// As [`Krb5Config::load`].
+    pub fn load_list(paths: &[&str], files: &dyn ConfigFiles) -> Result<Krb5Config> {
+        Krb5Config::of(Profile::load(paths, files)?).map_err(|error| error.context(paths.join(":")))
     }
 
     fn of(profile: Profile) -> Result<Krb5Config> {
+        let lifetime = profile.first(&[DEFAULTS, "ticket_lifetime"]).unwrap_or("24h");
+        let ticket_lifetime_ms = duration_ms(lifetime, 1_000).ok_or_else(|| {
+            KerberosError::invalid(format!(
+                "ticket_lifetime = {lifetime} is not a duration such as 300, 5m or 1d 12h"
+            ))
+        })?;
         Ok(Krb5Config {
-            clock_skew_ms: profile.duration_ms("clockskew", 1_000, 300_000)?,
-            ticket_lifetime_ms: profile.duration_ms("ticket_lifetime", 1_000, 86_400_000)?,
-            kdc_timeout_ms: profile.duration_ms("kdc_timeout", 1, 5_000)?,
+            ticket_lifetime_ms,
+            // Java uses the defaults in place of malformed values of these two.
+            clock_skew_ms: profile.duration_ms("clockskew", 1_000).unwrap_or(300_000),
+            kdc_timeout_ms: profile.duration_ms("kdc_timeout", 1).filter(|ms| *ms > 0).unwrap_or(5_000),
             permitted: profile.encryption_types("permitted_enctypes", &EncryptionType::ALL)?,
             profile,
         })
@@ -243,12 +181,8 @@ impl Krb5Config {
     /// Replaces the default realm and its KDCs.
     #[must_use]
     pub fn with_default_realm(mut self, realm: &str, kdcs: &[&str]) -> Krb5Config {
-        let mut set = |path: &[&str], value: String| {
-            self.profile.values.retain(|(known, _)| known != path);
-            self.profile.values.push((path.iter().map(|part| (*part).to_owned()).collect(), value));
-        };
-        set(&[DEFAULTS, "default_realm"], realm.to_owned());
-        set(&["realms", realm, "kdc"], kdcs.join(" "));
+        self.profile.replace(&[DEFAULTS, "default_realm"], realm.to_owned());
+        self.profile.replace(&["realms", realm, "kdc"], kdcs.join(" "));
         self
     }
 
@@ -295,7 +229,7 @@ impl Krb5Config {
     /// Returns `kdc_timeout`, the time limit of one request to one KDC.
     #[must_use]
     pub fn kdc_timeout(&self) -> Duration {
-        Duration::from_millis(self.kdc_timeout_ms.max(1).unsigned_abs())
+        Duration::from_millis(self.kdc_timeout_ms.unsigned_abs())
     }
 
     /// Returns the realm of a host by `[domain_realm]`. The longest matching suffix decides.
@@ -341,7 +275,7 @@ impl Krb5Config {
 mod tests {
     use super::*;
 
-    struct Files(&'static [(&'static str, &'static str)]);
+    pub(super) struct Files(pub(super) &'static [(&'static str, &'static str)]);
 
     impl ConfigFiles for Files {
         fn read(&self, path: &str) -> io::Result<String> {
@@ -383,16 +317,29 @@ mod tests {
         assert!(error(&[("/k", "include /k")]).contains("cycle"));
         assert!(error(&[("/k", "include /gone")]).starts_with("/k: /gone: "));
         assert_eq!(error(&[("/k", "[realms]\n}")]), "/k: line 2: a closing brace has no opening brace");
-        assert!(error(&[("/k", "[libdefaults]\nclockskew = soon")]).contains("clockskew = soon"));
+        assert!(error(&[("/k", "[libdefaults]\nticket_lifetime = long")]).contains("ticket_lifetime = long"));
         assert!(error(&[("/k", "[libdefaults]\npermitted_enctypes = rc4-hmac")]).contains("RC4"));
     }
 
     #[test]
     fn durations() {
-        let parsed = ["90", "1d 2h", "3m4s", "1:30", "0:0:5", "h", "1:2:3:4", "2s1m"]
-            .map(|text| duration_ms(text, 1_000));
-        assert_eq!(parsed[..5], [90_000, 93_600_000, 184_000, 5_400_000, 5_000].map(Some));
-        assert_eq!(parsed[5..], [None; 3]);
+        let seconds = |text| duration_ms(text, 1_000).map(|ms| ms / 1_000);
+        assert_eq!(
+            ["90", "3m4s", "1:30", "0:0:5", "10 min"].map(seconds),
+            [90, 184, 5_400, 5, 600].map(Some)
+        );
+        assert_eq!(["1d 2h", "1D2H", "26hours", "1-2:00:00"].map(seconds), [Some(93_600); 4]);
+        assert_eq!(["h", "1:2:3:4", "2s1m", "1h 5", "1w", "-1:00"].map(seconds), [None; 6]);
+    }
+
+    #[test]
+    fn a_remark_is_no_kdc_and_malformed_limits_have_their_defaults() {
+        let text = "[libdefaults]\nticket_lifetime = 10h # a shift\nclockskew = soon\nkdc_timeout = 0\n\
+                    [realms]\nA = {\nkdc = dc1 ; the main site\n}";
+        let config = Krb5Config::parse(text).unwrap();
+        assert_eq!((config.ticket_lifetime_ms, config.clock_skew_ms), (36_000_000, 300_000));
+        assert_eq!(config.kdc_timeout(), Duration::from_secs(5));
+        assert_eq!(config.kdcs("A"), [("dc1".into(), 88)]);
     }
 
     #[test]
