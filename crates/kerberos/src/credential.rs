@@ -86,15 +86,19 @@ impl Credential {
         }
         let client = read_name(&mut reader).flatten().ok_or_else(damaged)?;
         let server = PrincipalName::ticket_granting(client.realm(), client.realm());
-        let mut newest: Option<CacheEntry<'_>> = None;
+        let mut newest: Option<(PrincipalName, PrincipalName, CacheEntry<'_>)> = None;
         // Another process may be appending an entry, so an incomplete one ends the cache.
-        while let Some(entry) = CacheEntry::read(&mut reader, format) {
-            let is_wanted = entry.client.as_ref() == Some(&client) && entry.server.as_ref() == Some(&server);
-            if is_wanted && newest.as_ref().is_none_or(|newest| newest.times_ms[2] <= entry.times_ms[2]) {
-                newest = Some(entry);
+        while let Some(mut entry) = CacheEntry::read(&mut reader, format) {
+            // The KDC may have spelled the names in another case, and the ticket is valid only with its spelling.
+            let owner = entry.client.take().filter(|name| name.eq_ignore_case(&client));
+            let service = entry.server.take().filter(|name| name.eq_ignore_case(&server));
+            if let Some((owner, service)) = owner.zip(service)
+                && newest.as_ref().is_none_or(|(.., newest)| newest.times_ms[2] <= entry.times_ms[2])
+            {
+                newest = Some((owner, service, entry));
             }
         }
-        let entry = newest.ok_or_else(|| {
+        let (client, server, entry) = newest.ok_or_else(|| {
             KerberosError::invalid(format!(
                 "the ticket cache has no ticket-granting ticket of {client}: run kinit"
             ))

@@ -1,4 +1,7 @@
 //! Keytabs in the format 0x0502, which MIT Kerberos, Heimdal, Java and Active Directory's `ktpass` write.
+//!
+//! The names and versions in a keytab are often as someone typed them, because Active Directory ignores case and
+//! `ktpass` takes any version. So they only select the keys to try, and decryption decides.
 
 use std::cmp::Reverse;
 
@@ -27,6 +30,9 @@ struct Entry<'a> {
     /// `None` for a name that no configuration can refer to.
     principal: Option<PrincipalName>,
     version: u32,
+    /// Whether the entry has only the lowest 8 bits of its version.
+    has_short_version: bool,
+    timestamp: u32,
     etype: i32,
     key: &'a [u8],
 }
@@ -36,10 +42,28 @@ impl<'a> Entry<'a> {
         let count = reader.u16()?;
         let realm = reader.bytes16()?;
         let components = (0..count).map(|_| reader.bytes16()).collect::<Option<Vec<_>>>()?;
-        let (_name_type, _timestamp, short_version) = (reader.u32()?, reader.u32()?, reader.u8()?);
+        let (_name_type, timestamp, short_version) = (reader.u32()?, reader.u32()?, reader.u8()?);
         let (etype, key) = (reader.u16()?.into(), reader.bytes16()?);
-        let version = reader.u32().filter(|version| *version != 0).unwrap_or(short_version.into());
-        Some(Entry { principal: PrincipalName::from_parts(&components, realm), version, etype, key })
+        let long_version = reader.u32().filter(|version| *version != 0);
+        Some(Entry {
+            principal: PrincipalName::from_parts(&components, realm),
+            version: long_version.unwrap_or(short_version.into()),
+            has_short_version: long_version.is_none(),
+            timestamp,
+            etype,
+            key,
+        })
+    }
+}
+
+/// Continues versions of 8 bits beyond 255: a low version that was written after a high one is the newer key.
+fn unwrap_versions(entries: &mut [Entry<'_>]) {
+    let high = entries.iter().enumerate().filter(|(_, entry)| (241..=255).contains(&entry.version));
+    let Some(last_high) = high.map(|(at, entry)| (entry.timestamp, at)).max() else { return };
+    for (at, entry) in entries.iter_mut().enumerate() {
+        if entry.has_short_version && entry.version < 128 && (entry.timestamp, at) > last_high {
+            entry.version += 256;
+        }
     }
 }
 
@@ -59,7 +83,8 @@ fn read_entries<'a>(mut reader: Reader<'a>, mut visit: impl FnMut(Entry<'a>)) ->
 }
 
 impl Keys {
-    /// Reads the keys of `principal` whose types are supported and permitted.
+    /// Reads the keys of `principal` whose types are supported and permitted. As in Java, the case of the name does
+    /// not matter.
     ///
     /// # Errors
     /// [`ErrorKind::Invalid`] if the keytab is damaged. Another kind if it is intact but has no such key.
@@ -69,16 +94,17 @@ impl Keys {
         };
         let (mut own, mut others) = (Vec::new(), Vec::new());
         read_entries(Reader(records), |entry| match &entry.principal {
-            Some(name) if name == principal => own.push(entry),
+            Some(name) if name.eq_ignore_case(principal) => own.push(entry),
             Some(name) if others.len() < MAX_LISTED && !others.contains(&name.to_string()) => {
                 others.push(name.to_string());
             }
             _ => {}
         })
         .ok_or_else(|| KerberosError::invalid("the keytab is truncated or damaged"))?;
-        // Of two entries with one version, the later one was added last.
+        unwrap_versions(&mut own);
+        // Of two entries with one version, the one with the same spelling comes first, and then the one added last.
         own.reverse();
-        own.sort_by_key(|entry| Reverse(entry.version));
+        own.sort_by_key(|entry| Reverse((entry.version, entry.principal.as_ref() == Some(principal))));
         let subject = format!("the key of {principal}");
         let (mut keys, mut refusal) = (Vec::new(), None);
         for entry in &own {
@@ -123,20 +149,24 @@ impl Keys {
         self.has_rc4
     }
 
-    /// Returns the key of this type that has the highest version in the keytab.
-    pub(crate) fn current(&self, etype: EncryptionType) -> Option<&Key> {
-        let found = self.keys.iter().find(|(version, key)| *version == self.version() && key.etype == etype);
-        found.map(|(_, key)| key)
+    /// Returns the newest key of this type, with its version.
+    pub(crate) fn newest(&self, etype: EncryptionType) -> Option<&(u32, Key)> {
+        self.keys.iter().find(|(_, key)| key.etype == etype)
     }
 
-    /// Decrypts with the key of the stated version. Keytabs that were made by hand often have wrong versions, so the
-    /// newest keys of the type are tried next.
+    /// Decrypts with the key of the stated version. If that fails, it tries keys with the version 0, which stands for
+    /// any, then those whose version has the same lowest 8 bits, and then the newest.
     pub(crate) fn decrypt(&self, usage: u32, data: &EncryptedData<'_>, subject: &str) -> Result<Vec<u8>> {
         let wanted = data.kvno.map(|version| version as u32);
+        let rank = |version: u32| match wanted {
+            Some(wanted) if version == wanted => 0,
+            Some(_) if version == 0 => 1,
+            Some(wanted) if version as u8 == wanted as u8 => 2,
+            _ => 3,
+        };
         let of_type = || self.keys.iter().filter(|(_, key)| key.etype.number() == data.etype);
-        let exact = of_type().filter(|(version, _)| Some(*version) == wanted);
-        let others = of_type().filter(|(version, _)| Some(*version) != wanted);
-        let mut tried = exact.chain(others).take(MAX_TRIED_KEYS);
+        let ranked = (0..=3).flat_map(|next| of_type().filter(move |(version, _)| rank(*version) == next));
+        let mut tried = ranked.take(MAX_TRIED_KEYS);
         tried.find_map(|(_, key)| key.decrypt(usage, data.cipher.0)).ok_or_else(|| {
             let message = format!(
                 "no key of {} decrypts {subject}, which needs {} in version {}; the keytab's newest version is {}",

@@ -96,8 +96,10 @@ impl PrincipalName {
         &self.realm
     }
 
-    /// Compares names as Active Directory does, which may return a name in another case.
-    pub(crate) fn eq_ignore_case(&self, other: &PrincipalName) -> bool {
+    /// Compares names without regard to ASCII case, as Active Directory does. Use it to find one's own keys and tickets,
+    /// never to authorize: other KDCs may have two users whose names differ only in case.
+    #[must_use]
+    pub fn eq_ignore_case(&self, other: &PrincipalName) -> bool {
         self.realm.eq_ignore_ascii_case(&other.realm)
             && self.components.len() == other.components.len()
             && self.components.iter().zip(&other.components).all(|(a, b)| a.eq_ignore_ascii_case(b))

@@ -3,7 +3,7 @@
 use ottla_base::random::Random as Seeded;
 
 use crate::error::Result;
-use crate::messages::{Application, Ticket, decode, encode, tag};
+use crate::messages::{Application, Name, Ticket, decode, encode, tag};
 use crate::sasl::{INVALID, TRANSITED_POLICY_CHECKED};
 use crate::testing::{Kdc, cache, keytab, name, random};
 use crate::*;
@@ -164,7 +164,7 @@ fn tickets_that_must_not_be_accepted() {
     assert_fails(with(Kdc { transited: "X", ..Kdc::default() }), ErrorKind::Rejected, "other realms");
     with(Kdc { transited: "X", flags: TRANSITED_POLICY_CHECKED.0, ..Kdc::default() }).unwrap();
     let other = Kdc::default().issue(ALICE, "kafka/other@A", NOW);
-    assert_fails(service.handshake(&other, NOW), ErrorKind::Rejected, "is for kafka/other@A");
+    assert_fails(service.handshake(&other, NOW), ErrorKind::WrongKey, "is for kafka/other@A");
     let ticket = Kdc::default().issue(ALICE, KAFKA, NOW);
     let as_admin = Credential { client: name("admin@A"), ..ticket.clone() };
     assert_fails(service.handshake(&as_admin, NOW), ErrorKind::Rejected, "(36)");
@@ -194,6 +194,112 @@ fn a_ticket_works_as_long_as_its_key_is_in_the_keytab() {
         ErrorKind::WrongKey,
         "version 249; the keytab's newest version is 259",
     );
+}
+
+/// Joins keytabs.
+fn merged(files: &[Vec<u8>]) -> Vec<u8> {
+    [5, 2].into_iter().chain(files.iter().flat_map(|file| file[2..].iter().copied())).collect()
+}
+
+/// Returns a keytab with the key of [`KAFKA`] in `version`, which it lists as `listed` in the field of 8 bits only.
+fn listed_as(listed: u8, version: u32) -> Vec<u8> {
+    let mut file = keytab(KAFKA, &[(version, 18)]);
+    let end = file.len();
+    // The type, the key's length, the key and the long version follow the short one.
+    file[end - 41] = listed;
+    file[end - 4..].fill(0);
+    file
+}
+
+fn service_with(file: &[u8], principal: &str) -> Service {
+    Service(
+        Keys::from_keytab(file, &name(principal), &config("")).unwrap(),
+        config(""),
+        ReplayCache::new(100),
+    )
+}
+
+#[test]
+fn a_ticket_for_any_name_of_the_account_is_accepted_but_none_of_another_account() {
+    const ACCOUNT: &str = "svc-kafka@A";
+    let service =
+        service_with(&merged(&[keytab(ACCOUNT, &[(1, 18)]), keytab("HTTP/host@A", &[(1, 18)])]), ACCOUNT);
+    let with = |owner: &str, alias: &str| {
+        let (mut credential, alias) = (Kdc::default().issue(ALICE, owner, NOW), name(alias));
+        let ticket = decode::<{ tag::TICKET }, Ticket<'_>>(&credential.ticket, "").unwrap();
+        let ticket = Ticket { sname: Name::of(&alias), ..ticket };
+        credential.ticket = encode(&Application::<{ tag::TICKET }, _>(ticket)).unwrap();
+        service.handshake(&credential, NOW)
+    };
+    for alias in [ACCOUNT, KAFKA, "KAFKA/balancer.a@A"] {
+        assert_eq!(with(ACCOUNT, alias).unwrap(), ALICE);
+    }
+    for alias in ["HTTP/host@A", ACCOUNT] {
+        assert_fails(with("HTTP/host@A", alias), ErrorKind::WrongKey, "no key of svc-kafka@A");
+    }
+}
+
+#[test]
+fn a_keytab_may_spell_the_principal_in_another_case() {
+    let file = merged(&[keytab(KAFKA, &[(1, 18)]), keytab("Kafka/HOST@a", &[(1, 18)])]);
+    let service = service_with(&file, "KAFKA/host@A");
+    assert_eq!(service.0.principal(), &name("KAFKA/host@A"));
+    for spelling in [KAFKA, "Kafka/HOST@a"] {
+        service.handshake(&Kdc::default().issue(ALICE, spelling, NOW), NOW).unwrap();
+    }
+    // For this KDC they are two principals, so the login must take the key with the same spelling.
+    obtain(KdcExchange::login(&service_with(&file, KAFKA).0, &config("")), &Kdc::default(), NOW).unwrap();
+}
+
+#[test]
+fn a_cache_may_spell_its_owner_in_another_case_than_the_ticket() {
+    let mut file = cache(&Kdc::default().issue(ALICE, "krbtgt/A@A", NOW));
+    let owner = file.windows(5).position(|bytes| bytes == b"alice").unwrap();
+    file[owner] = b'A';
+    assert_eq!(Credential::from_cache(&file).unwrap().client(), &name(ALICE));
+    file[owner] = b'm';
+    assert_fails(Credential::from_cache(&file), ErrorKind::Invalid, "no ticket-granting ticket");
+}
+
+#[test]
+fn a_key_is_found_under_a_wrong_version_among_many() {
+    let others = keytab(KAFKA, &(50..60).map(|version| (version, 18)).collect::<Vec<_>>());
+    let ticket = Kdc { key_version: 300, ..Kdc::default() }.issue(ALICE, KAFKA, NOW);
+    let with = |listed| {
+        service_with(&merged(&[listed_as(listed, 300), others.clone()]), KAFKA).handshake(&ticket, NOW)
+    };
+    // Any version, the lowest 8 bits, and the highest in the file.
+    for listed in [0, 44, 99] {
+        with(listed).unwrap();
+    }
+    assert_fails(with(7), ErrorKind::WrongKey, "version 300");
+}
+
+#[test]
+fn a_login_takes_the_newest_key_after_its_version_wraps() {
+    let keys = service_with(&merged(&[listed_as(255, 255), listed_as(0, 256), listed_as(1, 257)]), KAFKA).0;
+    obtain(KdcExchange::login(&keys, &config("")), &Kdc { key_version: 257, ..Kdc::default() }, NOW).unwrap();
+    let version = |files: &[Vec<u8>]| service_with(&merged(files), KAFKA).0.version();
+    assert_eq!(version(&[listed_as(1, 1), listed_as(255, 255)]), 255);
+    assert_eq!(version(&[keytab(KAFKA, &[(255, 18), (1, 18)])]), 255);
+}
+
+#[test]
+fn a_login_takes_the_newest_key_among_the_requested_types() {
+    let keys = keys(ALICE, &[(1, 18), (2, 17)]);
+    let log_in = |text, kdc: Kdc| obtain(KdcExchange::login(&keys, &config(text)), &kdc, NOW);
+    log_in("[libdefaults]\ndefault_tkt_enctypes = aes256-cts", Kdc::default()).unwrap();
+    log_in("", Kdc { etype: 17, key_version: 2, ..Kdc::default() }).unwrap();
+    assert_fails(log_in("", Kdc::default()), ErrorKind::EncryptionType, "(14)");
+}
+
+#[test]
+fn a_user_of_a_distant_domain_needs_no_checked_path() {
+    let mut service = Service::new(&[(1, 18)]);
+    let ticket = Kdc { transited: "X", ..Kdc::default() }.issue("bob@B", KAFKA, NOW);
+    assert_eq!(service.handshake(&ticket, NOW).unwrap(), "bob@B");
+    service.1 = config("[libdefaults]\ndefault_realm = B");
+    assert_fails(service.handshake(&ticket, NOW), ErrorKind::Rejected, "other realms");
 }
 
 #[test]

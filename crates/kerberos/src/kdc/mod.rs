@@ -120,10 +120,14 @@ impl<'a> KdcExchange<'a> {
         };
         let mut types = self.config.requested_types(key)?;
         if let State::Login { keys, .. } = &self.state {
-            types.retain(|etype| keys.current(*etype).is_some());
+            // An older key of another type is probably stale, and attempts with it can lock the account.
+            let version_of = |etype: &EncryptionType| keys.newest(*etype).map(|(version, _)| *version);
+            let newest = types.iter().filter_map(version_of).max();
+            types.retain(|etype| newest.is_some() && version_of(etype) == newest);
         }
         if types.is_empty() {
-            let message = format!("{key} in krb5.conf lists no type that is permitted and has a current key");
+            let message =
+                format!("{key} in krb5.conf lists no type that is permitted and has a key in the keytab");
             return Err(KerberosError::new(ErrorKind::EncryptionType, message));
         }
         Ok(types)
@@ -281,7 +285,7 @@ fn as_request(
     random: Random<'_>,
 ) -> Result<Vec<u8>> {
     let mut timestamp = None;
-    if let Some(key) = preauthentication.and_then(|asked| keys.current(asked.etype)) {
+    if let Some((_, key)) = preauthentication.and_then(|asked| keys.newest(asked.etype)) {
         let pausec = Some(now_ms.rem_euclid(1_000) as i32 * 1_000);
         let plain = encode(&PaEncTsEnc { patimestamp: Time(now_ms), pausec })?;
         timestamp = Some(encode(&EncryptedData::new(key, &key.encrypt(usage::TIMESTAMP, &plain, random)))?);

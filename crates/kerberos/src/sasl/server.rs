@@ -134,6 +134,7 @@ fn accept(
     }
     check_validity(&ticket, authenticator.ctime.0, now_ms, config.clock_skew_ms)
         .map_err(|error| error.context(&client))?;
+    check_path(&ticket, &client, [Some(keys.principal().realm()), config.default_realm()])?;
     let flags = authenticator.cksum.as_ref().and_then(tokens::flags_of);
     let flags =
         flags.ok_or_else(|| rejected(format!("{client}: the authenticator was not made for the GSS-API")))?;
@@ -163,17 +164,34 @@ fn accept(
     Ok((context, client, Some(proof)))
 }
 
+/// The key decides whether a ticket is for this service. The name in it is not protected, and in Active Directory it may
+/// be any of the names of the service's account. So, as in Java, the name serves only to explain a failure.
 fn decrypt_ticket(ticket: &[u8], keys: &Keys, config: &Krb5Config) -> Result<Vec<u8>> {
     let ticket = decode::<{ tag::TICKET }, Ticket<'_>>(ticket, "the ticket")?;
     let service = ticket.sname.in_realm(ticket.realm)?;
-    if !service.eq_ignore_case(keys.principal()) {
+    config.permit(ticket.enc_part.etype, "the service ticket")?;
+    keys.decrypt(usage::TICKET, &ticket.enc_part, "the ticket").map_err(|error| {
+        if service.eq_ignore_case(keys.principal()) {
+            return error;
+        }
+        error.context(format_args!("the ticket is for {service}, but this service is {}", keys.principal()))
+    })
+}
+
+/// Active Directory never marks the path through other realms as checked, and Java does not require that. A user of
+/// another realm needs a rule that names it. A user of the service's own realm has no reason to arrive by such a path.
+fn check_path(
+    ticket: &EncTicketPart<'_>,
+    client: &PrincipalName,
+    own_realms: [Option<&str>; 2],
+) -> Result<()> {
+    let is_unchecked = !ticket.transited.value.0.is_empty() && !ticket.flags.has(TRANSITED_POLICY_CHECKED);
+    if is_unchecked && own_realms.into_iter().flatten().any(|own| own.eq_ignore_ascii_case(client.realm())) {
         return Err(rejected(format!(
-            "the ticket is for {service}, but this service is {}; clients must connect to the host name in its principal",
-            keys.principal()
+            "{client}: the ticket passed through other realms, and the KDC did not check that path"
         )));
     }
-    config.permit(ticket.enc_part.etype, "the service ticket")?;
-    keys.decrypt(usage::TICKET, &ticket.enc_part, "the ticket")
+    Ok(())
 }
 
 fn check_validity(ticket: &EncTicketPart<'_>, client_ms: i64, now_ms: i64, skew_ms: i64) -> Result<()> {
@@ -189,11 +207,6 @@ fn check_validity(ticket: &EncTicketPart<'_>, client_ms: i64, now_ms: i64, skew_
         (ErrorKind::Temporary, "Ticket not yet valid (33)".to_owned())
     } else if now_ms - ticket.endtime.0 > skew_ms {
         (ErrorKind::StaleTicket, "Ticket expired (32)".to_owned())
-    } else if !ticket.transited.value.0.is_empty() && !ticket.flags.has(TRANSITED_POLICY_CHECKED) {
-        (
-            ErrorKind::Rejected,
-            "the ticket passed through other realms, and the KDC did not check that path".to_owned(),
-        )
     } else {
         return Ok(());
     };

@@ -7,7 +7,8 @@ use ottla_kerberos::{ErrorKind, KerberosError, Keys, Random, ReplayCache, SaslSe
 
 use super::{LoginOptions, PrincipalRules, Result, files};
 
-/// Accepts the tickets of one service principal. It needs no KDC.
+/// Accepts the tickets that the keys of one principal decrypt. In Active Directory, those are the tickets for all names
+/// of its account. It needs no KDC.
 #[derive(Debug)]
 pub struct Acceptor {
     options: LoginOptions,
@@ -21,14 +22,8 @@ impl Acceptor {
     /// Reads the keytab. All acceptors of a process must share `replays`, or a token works once for each.
     ///
     /// # Errors
-    /// The options name no service principal with a usable key.
+    /// The options name no principal with a usable key.
     pub fn load(options: LoginOptions, rules: PrincipalRules, replays: Arc<ReplayCache>) -> Result<Acceptor> {
-        let (_, principal) = options.keytab()?;
-        if principal.components().len() != 2 {
-            return Err(KerberosError::invalid(format!(
-                "{principal} is not the principal of a service: write principal=\"kafka/HOST@REALM\""
-            )));
-        }
         let keys = Mutex::new(Ok(Arc::new(options.read_keys()?)));
         Ok(Acceptor { options, rules, replays, keys })
     }

@@ -113,7 +113,7 @@ impl LoginOptions {
         let tgt = Credential::from_cache(&bytes)
             .map_err(|error| error.context(format_args!("ticket cache {name}")))?;
         match &self.principal {
-            Some(wanted) if wanted != tgt.client() => {
+            Some(wanted) if !wanted.eq_ignore_case(tgt.client()) => {
                 Err(invalid(format!("it belongs to {}, not to {wanted}; run kinit", tgt.client())))
             }
             _ => Ok(tgt),
@@ -122,5 +122,9 @@ impl LoginOptions {
 }
 
 fn without_file_type(name: &str) -> &str {
-    ["FILE:", "file:", "WRFILE:"].into_iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
+    let after = |prefix: &str| {
+        let (start, path) = name.split_at_checked(prefix.len())?;
+        start.eq_ignore_ascii_case(prefix).then_some(path)
+    };
+    ["FILE:", "WRFILE:", "ANY:FILE:"].into_iter().find_map(after).unwrap_or(name)
 }

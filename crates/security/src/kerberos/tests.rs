@@ -112,9 +112,20 @@ fn errors_of_the_settings_need_no_kdc() {
     assert!(conflict.unwrap_err().to_string().contains("Conflicting serviceName"));
     assert!(site.acceptor(&format!("{KEYTAB} isInitiator=false")).is_ok());
     assert!(site.acceptor(CACHE).unwrap_err().to_string().contains("needs a keytab"));
-    assert!(
-        site.acceptor(&format!("{KEYTAB} principal=bob")).unwrap_err().to_string().contains("of a service")
-    );
+}
+
+#[test]
+fn an_entry_may_name_an_account_and_spell_it_in_another_case() {
+    let site = Site::new();
+    site.write("keytab", &keytab("svc-kafka@A", &[(1, 18)]));
+    let listener = site.acceptor("useKeyTab=true keyTab=\"Any:File:$/keytab\" principal=SVC-Kafka").unwrap();
+    let step =
+        listener.exchange(Authenticator::default(), 1, &Kdc::default().issue("alice@A", "svc-kafka@A", NOW));
+    assert!(matches!(step, AuthenticatorStep::Welcome { .. }), "{step:?}");
+
+    site.write("cache", &cache(&Kdc::default().issue("alice@A", "krbtgt/A@A", NOW)));
+    let mut login = site.initiator(&format!("{CACHE} principal=Alice")).unwrap();
+    assert_eq!(login.service_ticket("b", &mut Network::default()).unwrap().client().to_string(), "alice@A");
 }
 
 #[test]
