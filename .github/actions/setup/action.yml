@@ -42,6 +42,12 @@ runs:
       run: |
         sudo apt-get install -y -q --no-install-recommends buildah debian-archive-keyring mmdebstrap prometheus
         sudo systemctl disable --now prometheus
+    # The test of Active Directory's accounts starts a domain controller of its own.
+    - if: inputs.stage == 'it-long'
+      shell: bash
+      run: |
+        sudo systemctl mask smbd nmbd winbind samba-ad-dc
+        sudo DEBIAN_FRONTEND=noninteractive apt-get install -y -q samba samba-ad-dc samba-ad-provision ldb-tools
     # The tests install MinIO, Garage, Kubernetes and Helm with it.
     - uses: mamba-org/setup-micromamba@v2
       with:

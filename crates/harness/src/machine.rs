@@ -30,6 +30,8 @@ pub enum Need {
     Kcat,
     /// The KDC and tools of MIT Kerberos, and the GSSAPI module of Cyrus SASL for kcat.
     Kerberos,
+    /// Samba's domain controller with its tools, and root, which creating a domain needs.
+    Samba,
     Jq,
     /// Chromium or Chrome.
     Chromium,
@@ -102,6 +104,9 @@ impl Need {
             Need::Kerberos => {
                 "MIT Kerberos (apt-get install krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit)"
             }
+            Need::Samba => {
+                "Samba's domain controller (apt-get install samba samba-ad-dc samba-ad-provision ldb-tools), and root"
+            }
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
             Need::Headers => {
@@ -155,6 +160,7 @@ impl Need {
                 .or_else(|| install("nginx")),
             Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(|| install("kcat")),
             Need::Kerberos => kerberos(),
+            Need::Samba => samba(),
             Need::Chromium => ["chromium", "google-chrome", "chromium-browser"]
                 .into_iter()
                 .find_map(on_path)
@@ -325,6 +331,16 @@ fn kerberos() -> Option<PathBuf> {
     on_path("kinit")
 }
 
+/// Returns the path of `samba`. It is never installed automatically, because its package starts a file server.
+fn samba() -> Option<PathBuf> {
+    let has_parts = ["/usr/share/samba/setup/provision.ldif", "samba-tool", "ldbmodify"].map(on_path);
+    on_path("/usr/sbin/samba").filter(|_| has_parts.iter().all(Option::is_some) && is_root())
+}
+
+fn is_root() -> bool {
+    process::checked(Command::new("id").arg("-u"), SHORT).is_ok_and(|id| id.trim() == "0")
+}
+
 /// Installs a program from the Debian package of the same name.
 fn install(name: &str) -> Option<PathBuf> {
     install_from(name, name)
@@ -332,8 +348,7 @@ fn install(name: &str) -> Option<PathBuf> {
 
 /// Installs Debian packages, which are separated by spaces, and returns their program `name`.
 fn install_from(packages: &str, name: &str) -> Option<PathBuf> {
-    let root = process::checked(Command::new("id").arg("-u"), SHORT).is_ok_and(|id| id.trim() == "0");
-    if !root {
+    if !is_root() {
         return None;
     }
     let apt = on_path("apt-get")?;

@@ -10,12 +10,11 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{ALICE, AUTHORIZER, LIMIT, tool, with_jvm_options};
+use super::{ALICE, AUTHORIZER, LIMIT, kcat, tool, with_jvm_options};
 use crate::certificates::certificates;
 use crate::frame::{self, Bytes, Reader};
 use crate::it::Background;
 use crate::kdc::{KERBEROS, Kdc, NODE, REALM, TYPES};
-use crate::machine::Need;
 use crate::process::{self, Output};
 use crate::programs::{Java, expect_failure, until};
 use crate::server::{Server, Site, System, free_ports};
@@ -153,17 +152,7 @@ impl Setup {
     }
 
     fn kcat(&self, listener: &str, service: &str, cache: &Path, seconds: &str) -> Result<Output> {
-        let mut kcat = self.kdc.configure(Command::new(Need::Kcat.require()?));
-        kcat.args(["-L", "-m", seconds, "-b", &format!("localhost:{}", self.port(listener))]);
-        kcat.args([
-            "-X",
-            "security.protocol=SASL_PLAINTEXT",
-            "-X",
-            &format!("sasl.kerberos.service.name={service}"),
-        ]);
-        // With 0, librdkafka does not run kinit.
-        kcat.args(["-X", "sasl.kerberos.min.time.before.relogin=0"]).env("KRB5CCNAME", cache);
-        process::capture(&mut kcat, LIMIT)
+        kcat(&self.kdc, self.port(listener), service, cache, seconds)
     }
 
     fn kcat_succeeds(&self, listener: &str, service: &str, cache: &Path) -> Result<()> {

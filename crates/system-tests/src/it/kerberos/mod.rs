@@ -2,9 +2,11 @@
 //! nodes authenticate each other.
 
 mod clients;
+pub mod domain;
 mod nodes;
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use anyhow::Result;
 
 use crate::kdc::Kdc;
 use crate::machine::Need;
+use crate::process::{self, Output};
 use crate::server::{Site, System};
 use crate::tally::Tally;
 
@@ -48,4 +51,19 @@ fn tool(kdc: &Kdc, system: System, name: &str, port: u16, properties: &str) -> R
     let mut tool = kdc.configure(system.program(name)?);
     tool.args(["--bootstrap-server", &format!("localhost:{port}"), "--command-config"]).arg(file);
     Ok(tool)
+}
+
+/// Requests the metadata with kcat and a ticket cache, and waits for it for `seconds`.
+fn kcat(kdc: &Kdc, port: u16, service: &str, cache: &Path, seconds: &str) -> Result<Output> {
+    let mut kcat = kdc.configure(Command::new(Need::Kcat.require()?));
+    kcat.args(["-L", "-m", seconds, "-b", &format!("localhost:{port}")]);
+    kcat.args([
+        "-X",
+        "security.protocol=SASL_PLAINTEXT",
+        "-X",
+        &format!("sasl.kerberos.service.name={service}"),
+    ]);
+    // With 0, librdkafka does not run kinit.
+    kcat.args(["-X", "sasl.kerberos.min.time.before.relogin=0"]).env("KRB5CCNAME", cache);
+    process::capture(&mut kcat, LIMIT)
 }

@@ -12,7 +12,7 @@ use crate::programs::until;
 use crate::server::{Server, Site, System, free_ports};
 
 /// Combined nodes. Each also has a plaintext listener, which only shows whether it is ready.
-struct Cluster {
+pub(super) struct Cluster {
     kdc: Kdc,
     /// The system whose tools are used.
     tools: System,
@@ -31,6 +31,16 @@ impl Cluster {
         let kdc = Kdc::start(&format!("{name}-kdc"))?;
         kdc.add(NODE, principal_options)?;
         kdc.add(ALICE, "")?;
+        Cluster::with_kdc(kdc, name, systems, settings)
+    }
+
+    /// Starts the nodes as [`NODE`], unless `settings` replace their JAAS entries.
+    pub(super) fn with_kdc(
+        kdc: Kdc,
+        name: &str,
+        systems: &[System],
+        settings: &[(&str, &str)],
+    ) -> Result<Cluster> {
         let all = free_ports::<9>()?;
         let all = &all.as_chunks::<3>().0[..systems.len()];
         let voters: Vec<String> =
@@ -78,7 +88,7 @@ impl Cluster {
 
     /// Through each node in turn, creates a topic that it leads, writes a record that every replica must acknowledge,
     /// and reads it in a group.
-    fn replicate(&mut self, prefix: &str) -> Result<()> {
+    pub(super) fn replicate(&mut self, prefix: &str) -> Result<()> {
         let (count, properties) = (self.ports.len(), self.kdc.client_properties(ALICE));
         for (at, port) in self.ports.iter().enumerate() {
             let topic = format!("{prefix}-{at}");

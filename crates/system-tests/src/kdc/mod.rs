@@ -1,6 +1,8 @@
 //! A KDC of MIT Kerberos on a loopback port, with its own directory. It serves [`REALM`] and [`PARTNER`], whose users
 //! [`REALM`] trusts. Nothing in its configuration makes a client use DNS.
 
+mod samba;
+
 use std::fs;
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -13,6 +15,8 @@ use crate::machine::Need;
 use crate::ports::free_ports;
 use crate::process::{self, KillOnDrop};
 use crate::retry::retry;
+
+pub use samba::Domain;
 
 /// The default realm, which the host `localhost` is in.
 pub const REALM: &str = "OTTLA.TEST";
