@@ -140,6 +140,8 @@ pub const STAGES: &[Stage] = {
         system("console-pages", Long, &["it --set console-pages"]),
         system("tools", Long, &["compat tools"]).needs(JAVA),
         system("clients", Long, &["compat clients", "compat registry"]),
+        // No other stage depends on Confluent's Maven repository.
+        system("registry-connect", Long, &["it --set registry-connect"]).needs(JAVA),
         system("franz-go", Long, &["compat franz-go"]).needs(&[Need::NewerGo]),
         compute("promise", Long, promise::all_releases),
         compute("mutants", Long, sim::mutants),

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::machine::{self, Need};
 use crate::process;
@@ -117,6 +117,27 @@ pub fn strimzi_oauth_jars() -> Result<Jars> {
 /// Installs Confluent's Java client for the schema registry, as Flink bundles it.
 pub fn registry_client_jars() -> Result<Jars> {
     fetch("registry/java/pom.xml", "registry-client", &[])
+}
+
+/// Returns a directory with Confluent's three converters for Kafka Connect and their dependencies: the one that
+/// `CONFLUENT_CONVERTERS` names, or else one that Maven fills from Confluent's repository.
+pub fn converter_jars() -> Result<PathBuf> {
+    const VARIABLE: &str = "CONFLUENT_CONVERTERS";
+    let Some(dir) = std::env::var_os(VARIABLE).filter(|dir| !dir.is_empty()).map(PathBuf::from) else {
+        let settings = [format!("-Dkafka.version={VERSION}")];
+        let jars = fetch("registry/connect/pom.xml", "converters", &settings).with_context(|| {
+            format!(
+                "failed to fetch Confluent's converters from packages.confluent.io; without access to it, \
+                 set {VARIABLE} to a directory with their jars and dependencies"
+            )
+        })?;
+        return Ok(jars.dir);
+    };
+    let setting = format!("{VARIABLE}={}", dir.display());
+    let entries = fs::read_dir(&dir).with_context(|| format!("{setting}: failed to read the directory"))?;
+    let has_jars = entries.flatten().any(|entry| entry.path().extension().is_some_and(|kind| kind == "jar"));
+    ensure!(has_jars, "{setting}: the directory has no jars");
+    Ok(dir.canonicalize()?)
 }
 
 /// Installs Kafka's `LogCompactionTester` from the last release that has it.

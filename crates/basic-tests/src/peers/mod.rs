@@ -14,9 +14,9 @@ use anyhow::{Result, bail};
 
 pub use apicurio::apicurio;
 pub use install::{
-    Jars, ReleaseOverride, VERSION, client_jars, install, install_release, mirror_maker_jars, newer,
-    program_jars, registry_client_jars, server_jars, streams_jars, streams_jars_of, strimzi_oauth_jars,
-    tester, tiered_plugin,
+    Jars, ReleaseOverride, VERSION, client_jars, converter_jars, install, install_release, mirror_maker_jars,
+    newer, program_jars, registry_client_jars, server_jars, streams_jars, streams_jars_of,
+    strimzi_oauth_jars, tester, tiered_plugin,
 };
 pub use tool::{HEAP_OF_SERVER, class, java, quick_java, quick_tool, server, tool};
 

@@ -96,6 +96,7 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("registry", registry::run, registry::NEEDS),
     group("registry-faults", registry::faults, &[]),
     group("registry-clients", registry::clients, registry::CLIENTS_NEED),
+    group("registry-connect", registry::connect, registry::CONNECT_NEEDS),
     group("share-groups", share_groups::run, share_groups::NEEDS),
     group("fixtures", fixtures::run, fixtures::NEEDS),
     group("streams-groups", streams_groups::run, streams_groups::NEEDS),
@@ -232,6 +233,7 @@ const SETS: &[(&str, &[&str])] = &[
     ("deployment", &["packages", "monitoring", "chart", "images", "kubernetes"]),
     ("console-pages", &["console-pages", "console-registry", "console-scale"]),
     ("tiered-kafka", &["tiered-kafka"]),
+    ("registry-connect", &["registry-connect"]),
     ("tutorials", &["seeds"]),
 ];
 

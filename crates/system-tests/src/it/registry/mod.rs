@@ -1,6 +1,8 @@
-//! The schema registry as its clients see it: the groups `registry`, `registry-faults` and `registry-clients`.
+//! The schema registry as its clients see it: the groups `registry`, `registry-faults`, `registry-clients` and
+//! `registry-connect`.
 
 mod clients;
+mod connect;
 mod consistency;
 mod faults;
 mod orders;
@@ -17,6 +19,7 @@ use crate::server::System;
 use crate::tally::Tally;
 
 pub use clients::{NEEDS as CLIENTS_NEED, run as clients};
+pub use connect::{NEEDS as CONNECT_NEEDS, run as connect};
 pub use faults::run as faults;
 
 pub const NEEDS: &[Need] = &[Need::Python];

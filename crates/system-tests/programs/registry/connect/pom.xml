@@ -1,0 +1,41 @@
+<!-- Confluent's converters for Kafka Connect. Confluent publishes them only in its own repository. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>ottla.tests</groupId>
+  <artifactId>converters</artifactId>
+  <version>1</version>
+  <packaging>pom</packaging>
+  <properties>
+    <confluent.version>8.3.1</confluent.version>
+  </properties>
+  <repositories>
+    <repository>
+      <id>confluent</id>
+      <url>https://packages.confluent.io/maven/</url>
+    </repository>
+  </repositories>
+  <dependencies>
+    <dependency>
+      <groupId>io.confluent</groupId>
+      <artifactId>kafka-connect-avro-converter</artifactId>
+      <version>${confluent.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>io.confluent</groupId>
+      <artifactId>kafka-connect-protobuf-converter</artifactId>
+      <version>${confluent.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>io.confluent</groupId>
+      <artifactId>kafka-connect-json-schema-converter</artifactId>
+      <version>${confluent.version}</version>
+    </dependency>
+    <!-- The worker has Apache Kafka's client. This keeps Confluent's build of it out of the plug-in. -->
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-clients</artifactId>
+      <version>${kafka.version}</version>
+      <scope>provided</scope>
+    </dependency>
+  </dependencies>
+</project>
