@@ -143,6 +143,11 @@ impl Type {
 }
 
 impl Schema {
+    pub(super) fn top_level_fields(&self) -> Vec<String> {
+        let Type::Record { fields, .. } = &self.types[self.root] else { return Vec::new() };
+        fields.iter().map(|field| field.name.clone()).collect()
+    }
+
     /// Whether the branch of a union is clear without a wrapper object.
     fn is_unambiguous(&self, branches: &[usize]) -> bool {
         match *branches {

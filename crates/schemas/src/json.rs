@@ -87,6 +87,11 @@ impl Schema {
         self.rounded.get_or_init(round).as_ref().is_some_and(|rounded| *rounded == stored.identity())
     }
 
+    pub(super) fn top_level_fields(&self) -> Vec<String> {
+        let (root, _) = documents(&self.text, &[]).unwrap_or_default();
+        root["properties"].as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
+    }
+
     pub(super) fn normalized(&self) -> String {
         reprint(&self.text, true)
     }

@@ -140,6 +140,13 @@ impl Schema {
         base64_of(&self.source).is_some()
     }
 
+    pub(super) fn top_level_fields(&self) -> Vec<String> {
+        let messages = self.file.declared.messages.iter();
+        let fields =
+            messages.flat_map(|it| it.fields.iter().chain(it.oneofs.iter().flat_map(|oneof| &oneof.fields)));
+        fields.map(|field| field.name.clone()).collect()
+    }
+
     pub(super) fn normalized(&self) -> String {
         print::file(&normalize::file(&self.file, &self.types).0)
     }

@@ -171,7 +171,7 @@ impl Schema {
 
     /// The names of the fields of an Avro record, of a JSON Schema's `properties`, or of a Protobuf file's top-level messages.
     pub fn top_level_fields(&self) -> Vec<String> {
-        Vec::new()
+        each_format!(&self.parsed, schema => schema.top_level_fields())
     }
 
     /// Returns whether the schema was given as a Protobuf descriptor, which does not keep the order and spelling of its text.

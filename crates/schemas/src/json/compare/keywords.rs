@@ -167,16 +167,7 @@ impl<'a> Comparison<'a> {
                 // A branch of the writer may still name the property.
                 let is_excused = self.options.is_lenient && is_read && !is_written && data.unions.is_empty();
                 if !(is_excused && self.data(&values)?.nodes.is_empty()) {
-                    let rule = match node.required.contains(name) {
-                        false => "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
-                        true if has_default(self.reader, schema) => {
-                            "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL"
-                        }
-                        true => "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
-                    };
-                    let mut rules = rules::PROPERTIES;
-                    rules.added_to_open.name = rule;
-                    self.member(&rules, (is_read, is_written), schema, &values, steps)?;
+                    self.member(&rules::PROPERTIES, (is_read, is_written), schema, &values, steps)?;
                 }
             }
         }

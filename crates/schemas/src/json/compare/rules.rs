@@ -104,7 +104,7 @@ pub(super) struct Members {
 
 pub(super) const PROPERTIES: Members = Members {
     added_to_open: Rule {
-        name: "",
+        name: "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
         problem: "{writer} allows additional properties with any value, so its data may have a property {0} \
             that {reader} rejects",
         for_reader: "set \"compatibilityPolicy\" to LENIENT in the subject's config, use the level FORWARD, \

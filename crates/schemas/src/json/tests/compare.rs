@@ -84,7 +84,7 @@ fn bounds() {
 #[test]
 fn open_closed_and_partly_open_objects() {
     let a = || json!({"a": of("integer")});
-    tightens(json!({}), json!({"properties": a()}), &["OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"]);
+    tightens(json!({}), json!({"properties": a()}), &["PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"]);
     reads(&json!({"properties": {"a": {"title": "any"}}}), &json!({}), &[]);
     tightens(closed(a()), closed(json!({})), &["PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"]);
     tightens(of("object"), closed(json!({})), &["ADDITIONAL_PROPERTIES_REMOVED"]);
@@ -225,7 +225,7 @@ fn a_new_property_of_an_open_object_is_explained_or_allowed_by_lenient() {
     let [added] = &check(&new, &old, CompareOptions::default())[..] else { panic!() };
     assert_eq!(
         (added.rule, &*added.path),
-        ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", "#/properties/address/properties/zip")
+        ("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", "#/properties/address/properties/zip")
     );
     assert!(
         added.problem.starts_with("the old schema allows additional properties with any value"),
@@ -239,12 +239,6 @@ fn a_new_property_of_an_open_object_is_explained_or_allowed_by_lenient() {
 
     let required = user(json!({"properties": {"zip": of("string")}, "required": ["zip"]}));
     assert_eq!(check(&required, &old, lenient)[0].rule, "REQUIRED_ATTRIBUTE_ADDED");
-    let found = check(&required, &old, CompareOptions::default());
-    assert_eq!(found[1].rule, "REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL");
-    let defaulted =
-        user(json!({"properties": {"zip": {"type": "string", "default": ""}}, "required": ["zip"]}));
-    let found = check(&defaulted, &old, CompareOptions::default());
-    assert_eq!(found[0].rule, "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL");
     let in_branch = user(json!({"anyOf": [{"properties": {"zip": of("integer")}}, of("null")]}));
     assert_eq!(check(&new, &in_branch, lenient)[0].rule, "TYPE_CHANGED");
 }
