@@ -79,7 +79,7 @@ impl CaptureOptions {
 /// Explains what points lack if the coordinators' topics cannot be read. `why` is from [`Capture::hidden_coordinators`].
 pub fn without_coordinators(why: &str) -> String {
     format!(
-        "{why}; points have only the groups that the principal may describe, and need a moment without open transactions. \
+        "{why}; points have only the topics and groups that the principal may describe, and need a moment without open transactions. \
          For all groups, {OFFSETS_TOPIC} and {TRANSACTIONS_TOPIC} must be online, and the principal needs READ on them"
     )
 }

@@ -166,7 +166,7 @@ fn backup(lab: &Lab) -> Result<()> {
     ensure!(!restored.has_acls_of(lab, "reader")?, "the ACLs were restored without --acls");
     let plan = lab.succeeds(&format!("{restore} --acls --topics {PROBES} --rename {PROBES}=again"))?;
     ensure!(
-        plan.contains("do not apply to it"),
+        plan.contains("new ACL: ALLOW READ for User:reader from * on TOPIC again"),
         "the plan does not mention the renamed topic's ACLs: {plan}"
     );
     ensure!(restored.has_acls_of(lab, "reader")?, "--acls has not restored the ACLs");
