@@ -39,6 +39,8 @@ pub(crate) struct Content {
     pub(crate) text: Box<str>,
     pub(crate) references: Vec<Reference>,
     pub(crate) annotations: Annotations,
+    /// Whether this registry has printed a Protobuf text from a client's, so that it lacks nothing that others drop.
+    pub(crate) is_complete: bool,
     guid: OnceLock<Uuid>,
 }
 
@@ -53,7 +55,11 @@ impl Content {
         let schema_type = if schema_type.is_empty() { "AVRO" } else { schema_type };
         let known = FORMATS.iter().find(|(name, _)| name.eq_ignore_ascii_case(schema_type));
         let schema_type = known.map_or_else(|| schema_type.to_owned().into(), |(name, _)| (*name).into());
-        Content { schema_type, text, references, annotations, guid: OnceLock::new() }
+        Content { schema_type, text, references, annotations, is_complete: false, guid: OnceLock::new() }
+    }
+
+    pub(crate) fn marked_complete(self, is_complete: bool) -> Content {
+        Content { is_complete: is_complete && self.format() == Some(Format::Protobuf), ..self }
     }
 
     pub(crate) fn format(&self) -> Option<Format> {

@@ -84,7 +84,9 @@ impl<'a> Call<'a> {
             Route::Version(subject, number, part) => self.version(subject, *number, *part),
             Route::ByMetadata(subject) => self.by_metadata(&self.enter(Read, subject)?),
             Route::Lookup(subject, body) => {
-                self.read_or_search(&self.enter(Read, subject)?, |subject| self.lookup(subject, body))
+                let found =
+                    self.find_or_search(&self.enter(Read, subject)?, |subject| self.lookup(subject, body))?;
+                Ok(self.version_view(found)?.response())
             }
             Route::Register(subject, body) => self.register(&self.enter(Write, subject)?, body, batch),
             Route::Check(subject, body) => self.check(&self.enter(Read, subject)?, body),
@@ -108,13 +110,20 @@ impl<'a> Call<'a> {
         Response::json(&json!({ "scope": { "path": [], "clusters": clusters } }))
     }
 
-    /// Reads from a subject. If it has no version, the result is that of its first namesake in another context that has one.
-    /// Searching beside a subject that exists could give a producer an ID that means another schema under that subject.
-    fn read_or_search(&self, subject: &str, read: impl Fn(&str) -> Outcome) -> Outcome {
-        read(subject).or_else(|error| {
+    /// Finds a version of a subject. If the subject has none, the result is that of its first namesake in another context, provided
+    /// that a consumer who asks for its ID with this subject gets the same schema.
+    fn find_or_search(
+        &self,
+        subject: &str,
+        find: impl Fn(&str) -> Result<Found<'a>, Response>,
+    ) -> Result<Found<'a>, Response> {
+        find(subject).or_else(|error| {
             let is_unknown = self.state.versions(subject).next().is_none();
             let others = self.state.namesakes(subject).filter(|other| is_unknown && self.may_read(other));
-            others.map(&read).find_map(Result::ok).ok_or(error)
+            let leads_back = |found: &Found<'_>| {
+                self.find_by_id(found.stored.id, subject).is_some_and(|(_, other)| *other == **found.subject)
+            };
+            others.filter_map(|other| find(other).ok()).find(leads_back).ok_or(error)
         })
     }
 

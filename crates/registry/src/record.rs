@@ -13,6 +13,9 @@ use crate::response::to_json;
 /// The tenant of every context. Only Confluent Cloud has others.
 const TENANT: &str = "default";
 
+/// Follows the value of a schema that [is complete](Content::is_complete). Unlike a member, it disturbs no other registry.
+const COMPLETE_MARK: u8 = b' ';
+
 /// A record of `_schemas`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -159,7 +162,8 @@ impl SchemaValue {
                 read.schema,
                 read.references,
                 annotations,
-            ),
+            )
+            .marked_complete(bytes.ends_with(&[b'}', COMPLETE_MARK])),
             is_deleted: read.deleted == Some(true),
             unknown: (!read.unknown.is_empty()).then(|| Box::new(read.unknown)),
         })
@@ -206,7 +210,7 @@ impl Record {
             #[serde(flatten)]
             unknown: Option<&'a Members>,
         }
-        Key::Schema(place.clone()).with(&Written {
+        let mut record = Key::Schema(place.clone()).with(&Written {
             subject: &place.subject,
             version: place.version,
             id,
@@ -217,7 +221,11 @@ impl Record {
             schema: &content.text,
             deleted,
             unknown,
-        })
+        });
+        if let Some(value) = record.value.as_mut().filter(|_| content.is_complete) {
+            value.push(COMPLETE_MARK);
+        }
+        record
     }
 
     pub(crate) fn setting(setting: Setting, scope: &str, members: &Members) -> Record {

@@ -21,6 +21,7 @@ mod text;
 mod validate;
 
 use std::collections::HashMap;
+use std::sync::OnceLock;
 
 use serde_json::Value;
 
@@ -44,6 +45,8 @@ pub(super) struct Schema {
     flaw: Option<String>,
     /// The first thing that Avro's Java parser allows, but the specification does not.
     leniency: Option<String>,
+    /// Its identity, and those of the texts that Confluent's registry stores without and with `normalize`.
+    stored_texts: OnceLock<[String; 3]>,
 }
 
 enum Type {

@@ -159,6 +159,7 @@ impl Schema {
 
     /// Returns whether Confluent's registry or Karapace may have stored this schema as `stored`. They drop or round some parts,
     /// such as options and defaults, so the [identities](Schema::identity) may differ. Both schemas write the same bytes.
+    /// Do not call it for a text that this crate has printed from a client's, because it would hide such a change.
     /// `normalizes` tells whether the client asks for `normalize=true`.
     pub fn may_be_stored_as(&self, stored: &Schema, normalizes: bool) -> bool {
         match (&self.parsed, &stored.parsed) {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use ottla_schemas::{Compatibility, Import, MAX_REFERENCES, MAX_SCHEMA_BYTES};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{
     Reference, RegistryClient, RegistryError, SchemaId, SchemaSource, SubjectConfig, Version, subject_path,
@@ -65,7 +65,24 @@ impl RegistryClient {
     /// The version does not exist or is deleted, or the request failed.
     pub async fn version(&self, subject: &str, version: Option<i32>) -> Result<Version, RegistryError> {
         let version = version.map_or("latest".to_owned(), |version| version.to_string());
-        self.get(&format!("{}/versions/{version}", subject_path("subjects", subject)?)).await
+        self.version_in_own_context(subject, &version).await
+    }
+
+    /// A registry searches the other contexts for a subject that does not exist. Their IDs would mean other schemas here.
+    async fn version_in_own_context(&self, subject: &str, version: &str) -> Result<Version, RegistryError> {
+        #[derive(Deserialize)]
+        struct Found {
+            subject: Option<String>,
+            #[serde(flatten)]
+            version: Version,
+        }
+        let path = subject_path("subjects", subject)?;
+        let found: Found = self.get(&format!("{path}/versions/{version}")).await?;
+        if found.subject.is_some_and(|found| found != subject && found.starts_with(":.")) {
+            // This request follows an alias, but searches nothing.
+            self.get::<IgnoredAny>(&format!("{path}/versions?deleted=true")).await?;
+        }
+        Ok(found.version)
     }
 
     /// Fetches a version of a subject, even if it is soft-deleted.
@@ -73,7 +90,7 @@ impl RegistryClient {
     /// # Errors
     /// The version does not exist, or the request failed.
     pub async fn stored_version(&self, subject: &str, version: i32) -> Result<Version, RegistryError> {
-        self.get(&format!("{}/versions/{version}?deleted=true", subject_path("subjects", subject)?)).await
+        self.version_in_own_context(subject, &format!("{version}?deleted=true")).await
     }
 
     /// Fetches the ID and GUID of each of a subject's last 64 versions, including those that are soft-deleted.

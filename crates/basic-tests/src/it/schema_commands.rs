@@ -25,6 +25,10 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("produce encodes three formats, and consume and the console decode them", || formats(&dev));
     tally.check("long keys stay bytes, and a header can name the schema", || keys_and_headers(&dev));
     tally.check("nothing is produced with a schema that has an encryption rule", || rules(&dev));
+    tally.check("nothing is produced with the ID of another context's subject", || {
+        dev.register(":.staging:staged-value", "staged.avsc", &order(&[]))?;
+        dev.run("produce -t staged --value-schema", "{\"id\": 1}\n", 1).map(drop)
+    });
     dev.process.end("INT")?;
     tally.check("with dev --secure, the commands and the console follow the user's ACLs", secured);
     Ok(())

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use ottla_schemas::Format;
 use serde::Deserialize;
 
-use super::{Call, Outcome, denied};
+use super::{Call, denied};
 use crate::annotations::Annotations;
 use crate::authorizer::Operation;
 use crate::content::{Content, LATEST, Reference};
@@ -57,7 +57,7 @@ impl Candidate<'_> {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn lookup(&self, subject: &str, body: &SchemaBody) -> Outcome {
+    pub(super) fn lookup(&self, subject: &str, body: &SchemaBody) -> Result<Found<'a>, Response> {
         self.find_version(subject, None, self.query.deleted)?;
         if body.is_empty() {
             return Err(Response::schema_not_found());
@@ -68,7 +68,7 @@ impl<'a> Call<'a> {
             if let Some(found) =
                 self.find_in_subject(&candidate, annotations, Likeness::Normalized, &counts)?
             {
-                return Ok(self.version_view(found)?.response());
+                return Ok(found);
             }
         }
         self.printed(&candidate)?;
@@ -83,7 +83,7 @@ impl<'a> Call<'a> {
     ) -> Result<Candidate<'s>, Response> {
         let mut sent = &*body.content;
         let annotations = sent.annotations.clone();
-        if sent.text.trim().is_empty() {
+        if body.is_without_text() {
             // A request can give the latest schema new metadata or rules, or a new version.
             let may_be_empty = !annotations.is_absent() || matches!(self.route, Route::Register(..));
             let latest = self.state.latest(subject).filter(|_| may_be_empty);
@@ -209,6 +209,9 @@ impl<'a> Call<'a> {
     /// Whether another registry may have stored the request's schema like this, with some of its parts dropped or changed.
     fn is_rewritten(&self, candidate: &Candidate<'_>, stored: Stored<'_>, normalizes: bool) -> bool {
         let (given, content) = (&candidate.given, &*stored.entry.content);
+        if content.is_complete {
+            return false;
+        }
         let may_be_inlined = given.references.is_empty() && given.format() == Some(Format::Avro);
         if given.schema_type != content.schema_type
             || !(may_be_inlined || self.has_same_targets(candidate, content))
@@ -271,7 +274,7 @@ impl<'a> Call<'a> {
         {
             Some(Likeness::Same)
         } else if prints.may_be_reordered
-            || schema.is_descriptor()
+            || (schema.is_descriptor() && !content.is_complete)
             || (candidate.normalize && is_printed_alike)
         {
             // With `normalize`, the order of the references does not count.

@@ -96,7 +96,7 @@ impl<'a> Call<'a> {
 
     /// Returns the schema of an ID, and the subject that has selected it. A subject without a context selects the first context
     /// in which it has that ID, and otherwise the default one.
-    fn find_by_id<'s>(&self, id: i32, subject: &'s str) -> Option<(Stored<'a>, &'s str)>
+    pub(super) fn find_by_id<'s>(&self, id: i32, subject: &'s str) -> Option<(Stored<'a>, &'s str)>
     where
         'a: 's,
     {
@@ -186,14 +186,11 @@ impl<'a> Call<'a> {
             let is_reference = part != VersionPart::ReferencedBy && self.may_read_as_reference(&place);
             if is_reference { Ok(subject.into()) } else { Err(denied) }
         })?;
-        self.read_or_search(&subject, |subject| self.version_of(subject, number, part))
-    }
-
-    fn version_of(&self, subject: &str, number: Option<i32>, part: VersionPart) -> Outcome {
-        // Clients resolve references with `deleted=true`, and the latest version is not one that was withdrawn.
-        let number = number.or_else(|| self.state.latest(subject).map(|found| found.number));
-        let found =
-            self.find_version(subject, number, self.query.deleted || part == VersionPart::ReferencedBy)?;
+        let found = self.find_or_search(&subject, |subject| {
+            // Clients resolve references with `deleted=true`, and the latest version is not one that was withdrawn.
+            let number = number.or_else(|| self.state.latest(subject).map(|found| found.number));
+            self.find_version(subject, number, self.query.deleted || part == VersionPart::ReferencedBy)
+        })?;
         Ok(match part {
             VersionPart::Object => self.version_view(found)?.response(),
             VersionPart::Text => Response::ok(self.text(found.stored)?.into_owned()),

@@ -64,7 +64,7 @@ impl<'a> Call<'a> {
         let (id, content) = match self.find_in_context(&candidate, &annotations)? {
             Some(stored) => (stored.id, &*stored.entry.content),
             None => {
-                new = self.new_content(&candidate, annotations)?;
+                new = self.new_content(&candidate, annotations)?.marked_complete(!body.is_without_text());
                 (self.next_id(candidate.context())?, &new)
             }
         };

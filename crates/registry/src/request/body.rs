@@ -69,9 +69,13 @@ pub(crate) struct SchemaBody {
 }
 
 impl SchemaBody {
+    pub(crate) fn is_without_text(&self) -> bool {
+        self.content.text.trim().is_empty()
+    }
+
     /// Whether it has neither a text nor annotations.
     pub(crate) fn is_empty(&self) -> bool {
-        self.content.text.trim().is_empty() && self.content.annotations.is_absent()
+        self.is_without_text() && self.content.annotations.is_absent()
     }
 
     pub(super) fn parse(mut body: Value) -> Result<SchemaBody, Response> {

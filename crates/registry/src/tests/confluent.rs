@@ -31,7 +31,9 @@ fn a_subject_selects_the_context_of_an_id() {
         ("GET /schemas/ids/1?subject=unknown", NONE, ok!({ "subject": "clicks", "schema": record("a") })),
         ("GET /schemas/ids/2?subject=clicks", NONE, error(40403)),
         ("GET /subjects/refunds/versions/latest", NONE, ok!({ "subject": ":.eu:refunds" })),
-        ("POST /subjects/refunds", avro("c"), ok!({ "subject": ":.us:refunds" })),
+        ("POST /subjects/refunds", avro("cd"), ok!({ "subject": ":.us:refunds" })),
+        // A consumer would get the schema of `.eu` for its ID.
+        ("POST /subjects/refunds", avro("c"), error(40401)),
         ("POST /subjects/refunds", avro("e"), error(40401)),
         ("GET /schemas", NONE, ok!([{ "subject": "clicks" }])),
         ("GET /schemas?subjectPrefix=:*:&limit=0", NONE, ok!([{}, {}, {}, {}])),
@@ -223,5 +225,27 @@ fn a_request_to_copy_tags_is_refused_only_if_there_are_some() {
         ("POST /subjects/plain/versions", copying.clone(), ok!({})),
         ("POST /subjects/tagged/versions", tagged, ok!({})),
         ("POST /subjects/tagged/versions", copying, Error(42201, "propagateSchemaTags")),
+    ]);
+}
+
+#[test]
+fn only_a_version_of_another_registry_may_lack_a_part_of_the_request() {
+    let protobuf = |text: &str| json!({ "schemaType": "PROTOBUF", "schema": text });
+    let (plain, with_service) = ("message M {\n}\n", "message M {} service S { rpc Get(M) returns (M); }");
+    let mut rig = Rig::new();
+    rig.run(&[("POST /subjects/:.other:s/versions", protobuf(with_service), ok!({}))]);
+    let descriptor =
+        rig.json("GET /subjects/:.other:s/versions/1?format=serialized", &NONE)["schema"].clone();
+    let descriptor = protobuf(descriptor.as_str().unwrap());
+    store(&mut rig, "foreign", 1, 1, protobuf(plain));
+    rig.run(&[
+        ("POST /subjects/foreign/versions", descriptor.clone(), ok!({ "id": 1 })),
+        ("POST /subjects/:.own:s/versions", protobuf(plain), ok!({ "id": 1 })),
+        ("DELETE /subjects/:.own:s/versions/1", NONE, ok!(1)),
+    ]);
+    rig.compact_and_restart();
+    rig.run(&[
+        ("POST /subjects/:.own:s/versions", protobuf(plain), ok!({ "id": 1 })),
+        ("POST /subjects/:.own:s/versions", descriptor, ok!({ "id": 2 })),
     ]);
 }

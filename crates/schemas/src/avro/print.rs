@@ -88,11 +88,11 @@ impl Schema {
         if self.outline() != stored.outline() {
             return false;
         }
-        let identity = stored.identity();
-        let is_stored_as = |style| self.print(self.root, style) == identity;
-        is_stored_as(Style::Identity)
-            || is_stored_as(Style::Stored { normalizes: false })
-            || normalizes && is_stored_as(Style::Stored { normalizes: true })
+        // A request is compared with every version of its subject.
+        let styles =
+            [Style::Identity, Style::Stored { normalizes: false }, Style::Stored { normalizes: true }];
+        let texts = self.stored_texts.get_or_init(|| styles.map(|style| self.print(self.root, style)));
+        texts[..if normalizes { 3 } else { 2 }].contains(&stored.identity())
     }
 
     /// Returns a text that is equal for the definitions of a name that Avro's Java parser treats as one.

@@ -5,7 +5,7 @@
 //! would rewrite it, and the results are compared with the stored schema. Only the request loses parts: a stored
 //! schema that has such a part did not come from that registry.
 //!
-//! No record names the registry that wrote it. A text is called foreign if it is not Ottla's canonical text. Any
+//! The caller may not know which registry wrote a record. A text is called foreign if it is not Ottla's canonical text. Any
 //! other may be Ottla's own, so it must not hide a new tag for encryption, another order or a corrected escape.
 
 use std::collections::{BTreeSet, HashMap};
