@@ -383,6 +383,8 @@ fn backups(tests: &mut Tests, long: &mut Tests) {
     tests.add_quiet("a backup with earlier gaps is running".to_owned(), &running);
     let old = running.clone().set(FIRST[0], RESTORE_POINT, "400", LATER);
     tests.add("the restore point is old".to_owned(), &old, &["OttlaRestorePointOld"]);
+    let partial = running.clone().set(FIRST[0], r#"ottla_backup_failed_topics{backup="b""#, "1", LATER);
+    tests.add("the restore points lack a topic".to_owned(), &partial, &["OttlaBackupTopicsFailed"]);
     tests.add("the backup is in a crash loop".to_owned(), &running.clone().crash_loop(FIRST), DOWN);
     for loss in [Loss::Unreachable, Loss::Undiscovered, Loss::Silent] {
         let lost = running.clone().lose(FIRST, loss, LATER);
