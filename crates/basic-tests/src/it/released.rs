@@ -174,7 +174,11 @@ fn expect_schemas(port: u16, dir: &Path) -> Result<()> {
         let expected: serde_json::Value = serde_json::from_str(expected)?;
         // The registry responds with an error until it has loaded `_schemas`.
         wait_for(path, || {
-            let found: serde_json::Value = serde_json::from_str(&ops::get(port, path)?.ok()?.body)?;
+            let mut found: serde_json::Value = serde_json::from_str(&ops::get(port, path)?.ok()?.body)?;
+            // A later release may add members.
+            if let Some(members) = found.as_object_mut() {
+                members.retain(|name, _| expected.get(name).is_some());
+            }
             ensure!(found == expected, "the response is {found} instead of {expected}");
             Ok(())
         })?;

@@ -396,8 +396,6 @@ fn a_mirror_is_defined_only_by_a_safe_topic_of_its_own() {
     for config in [
         ("ottla.mirror.source", Some("b:9092")),
         ("ottla.mirror.source", None),
-        ("ottla.mirror.topics", Some("a")),
-        ("ottla.mirror.exclude", Some("a")),
         ("cleanup.policy", Some("compact,delete")),
         ("cleanup.policy", None),
     ] {
@@ -407,6 +405,8 @@ fn a_mirror_is_defined_only_by_a_safe_topic_of_its_own() {
         alter(&mut cluster, MIRROR, &[(SECRET, Some("new")), ("ottla.mirror.target", Some("paused"))]).0,
         OK
     );
+    let selection = [("ottla.mirror.topics", Some("a")), ("ottla.mirror.exclude", Some("b"))];
+    assert_eq!(alter(&mut cluster, MIRROR, &selection).0, OK);
     assert_eq!(replace(&mut cluster, MIRROR, &DEFINITION[..1]), OK);
     assert_eq!(stored(&cluster, MIRROR, SECRET), Some("new"));
     create(&mut cluster, "t", 1, &[]);
