@@ -26,20 +26,18 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The wait of a long poll, and of one that partitions may be waiting for.
 const LONG_WAIT_MS: i32 = 500;
 const SHORT_WAIT_MS: i32 = 25;
-/// The least time between requests after a small response, which saves CPU time on both sides. It adds to a mirror's lag; that
-/// of the coordinators' topics only delays points.
-const TOPICS_PACE: Duration = Duration::from_millis(5);
-const COORDINATORS_PACE: Duration = Duration::from_millis(20);
+/// The least time between requests for the coordinators' topics after a small response. It only delays points.
+const COORDINATORS_INTERVAL: Duration = Duration::from_millis(20);
 /// How often idle partitions are recorded as current.
 const CONFIRM_EVERY: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Runs a fetcher for each lane that has partitions.
-pub(super) async fn run_all(shared: Arc<Shared>) {
+pub(super) async fn run_all(shared: Arc<Shared>, interval: Duration) {
     let mut fetchers = TaskSet::default();
     loop {
         tokio::select! {
-            lane = shared.take(|state| state.new_lanes.pop()) => fetchers.spawn(run(shared.clone(), lane)),
+            lane = shared.take(|state| state.new_lanes.pop()) => fetchers.spawn(run(shared.clone(), lane, interval)),
             Some(ended) = fetchers.join_next() => {
                 if let Err(Ok(panic)) = ended.map_err(|error| error.try_into_panic()) {
                     std::panic::resume_unwind(panic);
@@ -51,15 +49,23 @@ pub(super) async fn run_all(shared: Arc<Shared>) {
 
 struct Fetcher {
     lane: Lane,
+    /// The least time between requests after a small response.
+    interval: Duration,
     session: Session,
     /// The partitions that have failed, and when they are fetched again.
     paused: BTreeMap<PartitionId, Instant>,
     confirmed_at: Instant,
 }
 
-async fn run(shared: Arc<Shared>, lane: Lane) {
-    let mut fetcher =
-        Fetcher { lane, session: Session::default(), paused: BTreeMap::new(), confirmed_at: Instant::now() };
+async fn run(shared: Arc<Shared>, lane: Lane, interval: Duration) {
+    let interval = if lane.is_coordinators { COORDINATORS_INTERVAL } else { interval };
+    let mut fetcher = Fetcher {
+        lane,
+        interval,
+        session: Session::default(),
+        paused: BTreeMap::new(),
+        confirmed_at: Instant::now(),
+    };
     let mut link: Option<Link> = None;
     loop {
         if !lane.is_coordinators {
@@ -167,9 +173,9 @@ impl Fetcher {
         if !out_of_range.is_empty() {
             self.locate(shared, link, &out_of_range).await?;
         }
-        if has_space {
-            sleep_until(sent_at + if self.lane.is_coordinators { COORDINATORS_PACE } else { TOPICS_PACE })
-                .await;
+        // A timer rounds up to the next millisecond, even if its time has passed.
+        if has_space && sent_at.elapsed() < self.interval {
+            sleep_until(sent_at + self.interval).await;
         }
         Ok(())
     }

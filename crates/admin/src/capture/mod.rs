@@ -47,6 +47,9 @@ pub struct CaptureOptions {
     pub topics: TopicFilter,
     /// The time between points.
     pub point_interval: Duration,
+    /// The least time between a broker's fetches after a small response. A longer one saves CPU time on both sides, and delays
+    /// records by up to that much.
+    pub fetch_interval: Duration,
     /// The throttle for the topics' batches.
     pub bytes_per_second: Option<u64>,
     /// The `next_producer_id` of the last point of an earlier run.
@@ -67,6 +70,7 @@ impl CaptureOptions {
         CaptureOptions {
             topics,
             point_interval: Duration::from_secs(1),
+            fetch_interval: Duration::from_millis(5),
             bytes_per_second: None,
             next_producer_id: 0,
             awaits_schemas: false,
@@ -159,7 +163,7 @@ impl Capture {
         let shared = Arc::new(Shared::new(cluster, State::new(&options)));
         let mut tasks = TaskSet::default();
         tasks.spawn(watcher::run(shared.clone(), options.topics));
-        tasks.spawn(fetcher::run_all(shared.clone()));
+        tasks.spawn(fetcher::run_all(shared.clone(), options.fetch_interval));
         let schemas_topic = options.awaits_schemas.then_some(options.schemas_topic);
         tasks.spawn(surveyor::run(shared.clone(), options.point_interval, schemas_topic));
         Capture { shared, tasks }

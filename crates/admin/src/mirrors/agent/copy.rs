@@ -42,6 +42,8 @@ const ADVANCE_INTERVAL: Duration = Duration::from_secs(3);
 const ADVANCE_REPEAT: Duration = Duration::from_secs(60);
 /// The time before a topic that could not be created or changed is tried again.
 const PREPARE_RETRY: Duration = Duration::from_secs(10);
+/// Consumers read the copies, so a mirror fetches more often than a backup.
+const FETCH_INTERVAL: Duration = Duration::from_micros(500);
 /// An obstacle is reported once there has been no point for this long.
 const PATIENCE: Duration = Duration::from_secs(3);
 const SOURCE_ACLS: &str = "allow the mirror's principal at the source Read and DescribeConfigs on the topics, Read on \
@@ -85,6 +87,7 @@ pub(super) async fn run(session: &Session<'_>, mut journal: Journal<'_>) -> Resu
         let mut options = CaptureOptions::new(filter.clone());
         options.bytes_per_second = session.latest.borrow().throttle;
         options.awaits_schemas = true;
+        options.fetch_interval = FETCH_INTERVAL;
         if let Ok(Some(topic)) = schemas::find_topic(&source).await {
             options.schemas_topic = topic;
         }
