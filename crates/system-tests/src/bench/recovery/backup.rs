@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
 
@@ -20,11 +20,13 @@ use crate::disaster::lab::files;
 use crate::store::{BUCKET, Bucket, Kind, REGION, Store};
 
 const TOPIC: &str = "events";
-/// The store's own rate is measured with this many concurrent requests, on objects of the size of a backup's.
+/// The plain copy has this many concurrent requests, and objects of the size of a backup's.
 const RAW_STREAMS: usize = 8;
 const OBJECT_BYTES: usize = 16 << 20;
 /// The prefix of those objects.
 const RAW: &str = "raw";
+
+type Transfer = fn(&Place, &str, &Path, &mut [u8]) -> Result<()>;
 
 /// A store that keeps the objects with the prefix `PREFIX/` in the directory `root/PREFIX`.
 struct Place {
@@ -70,13 +72,28 @@ impl Place {
         }
     }
 
-    /// Measures the store alone: `request` is called once for each of the objects that hold this many bytes.
-    fn raw(&self, bytes: u64, request: fn(&Place, &str, &mut [u8]) -> Result<()>) -> Result<Run> {
+    /// Reads a cached file and stores it, as a backup reads a broker's log.
+    fn upload(&self, key: &str, file: &Path, buffer: &mut [u8]) -> Result<()> {
+        File::open(file)?.read_exact(buffer)?;
+        self.put(key, buffer)
+    }
+
+    /// Reads an object and writes it to a file, as a restore writes to a broker's log.
+    fn download(&self, key: &str, file: &Path, buffer: &mut [u8]) -> Result<()> {
+        self.get(key, buffer)?;
+        Ok(fs::write(file, buffer)?)
+    }
+
+    /// Measures a plain copy: `copy` is called once for each of the objects that hold this many bytes, with its key and its file
+    /// in `dir`.
+    fn plain_copy(&self, bytes: u64, dir: &Path, copy: Transfer) -> Result<Run> {
         let count = bytes as usize / OBJECT_BYTES;
         let stream = |first: usize| {
             let mut buffer = vec![1; OBJECT_BYTES];
             let mut indexes = (first..count).step_by(RAW_STREAMS);
-            indexes.try_for_each(|index| request(self, &format!("{RAW}/{index}"), &mut buffer))
+            indexes.try_for_each(|index| {
+                copy(self, &format!("{RAW}/{index}"), &dir.join(index.to_string()), &mut buffer)
+            })
         };
         let start = Instant::now();
         thread::scope(|scope| {
@@ -128,19 +145,22 @@ pub(super) fn minio(size: &Size) -> Result<Vec<Comparison>> {
 
 /// Times the whole commands. The backup is not compressed, so that both sides move the same bytes.
 fn throughput(size: &Size, place: &Place) -> Result<Vec<Comparison>> {
-    const SIDES: [&str; 2] = ["store alone", "Ottla"];
+    const SIDES: [&str; 2] = ["plain copy", "Ottla"];
     let (mut source, mut cache) = (cluster("source", 1)?, PageCache::new()?);
     create_topic(&source, TOPIC, 8)?;
     let bytes = write(&source, TOPIC, size.backup)?;
     let expected = records(&source, TOPIC)?;
     let prefix = |number: usize| format!("backup-{number}");
-    let mut last = 0;
+    let (mut last, originals) = (0, new_dir("plain")?);
+    let contents = vec![1; OBJECT_BYTES];
+    (0..bytes as usize / OBJECT_BYTES)
+        .try_for_each(|index| fs::write(originals.join(index.to_string()), &contents))?;
     let backups = interleave(&SIDES, size.runs, |side| {
         place.delete(&if side == 0 { RAW.to_owned() } else { prefix(last) })?;
         host::sync(&place.root)?;
         cache.prepare(bytes)?;
         if side == 0 {
-            return place.raw(bytes, Place::put);
+            return place.plain_copy(bytes, &originals, Place::upload);
         }
         last += 1;
         Ok(rate(bytes, place.backup(&prefix(last), &source, &["--compression", "none"])?.seconds))
@@ -151,10 +171,11 @@ fn throughput(size: &Size, place: &Place) -> Result<Vec<Comparison>> {
     let restores = interleave(&SIDES, size.runs, |side| {
         // This also removes the last restore's files, so that no run waits for their write-back.
         let mut destination = cluster("destination", 1)?;
+        let copies = new_dir("plain")?;
         place.evict()?;
         cache.prepare(2 * bytes)?;
         if side == 0 {
-            return place.raw(bytes, Place::get);
+            return place.plain_copy(bytes, &copies, Place::download);
         }
         let usage = place.restore(&prefix(last), &destination)?;
         check_copy(&destination, TOPIC, expected)?;
@@ -162,7 +183,7 @@ fn throughput(size: &Size, place: &Place) -> Result<Vec<Comparison>> {
     })?;
     let method = format!("{} × {} MB", size.runs, cell((bytes / 1_000_000) as f64));
     let rows = [("backup to", backups), ("restore from", restores)].map(|(what, runs)| {
-        let title = format!("{what} {}, the store alone and Ottla", place.name);
+        let title = format!("{what} {}, a plain copy and Ottla", place.name);
         compare(Table::Contrast, &title, [&runs[0], &runs[1]], &method)
     });
     Ok(rows.into_iter().flatten().collect())

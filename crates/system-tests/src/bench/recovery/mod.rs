@@ -1,4 +1,4 @@
-//! The part `recovery`: backup and restore beside the store alone, a mirror beside MirrorMaker 2, and a failover. Every
+//! The part `recovery`: backup and restore beside a plain copy, a mirror beside MirrorMaker 2, and a failover. Every
 //! cluster is Ottla.
 
 mod backup;
