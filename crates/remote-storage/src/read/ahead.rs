@@ -1,18 +1,21 @@
 //! Read-ahead. A consumer is recognised by the offset at which its previous read ended. Its window doubles
 //! whenever it has had to wait, so it grows until it hides the store's latency, and stays small for slow consumers.
 
+use std::iter::successors;
 use std::sync::Arc;
 
 use hashlink::LruCache;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::layout::Layout;
+use super::layout::{Layout, Span};
 use super::loads::DataKey;
 use super::{ReadRequest, Reader};
 
 const MAX_CURSORS: usize = 16_384;
 const MAX_SEGMENTS_AHEAD: usize = 64;
+/// A request costs the store more than its bytes do, so a large window is read in runs of up to this many blocks.
+const MAX_BLOCKS_PER_REQUEST: usize = 4;
 
 #[derive(Clone, Copy, Default)]
 struct Cursor {
@@ -93,20 +96,45 @@ impl Reader {
         mut position: usize,
         window: &mut usize,
     ) {
+        // A run is at most a quarter of the window, so the rest is loaded while the next run waits for space in it.
+        let count = match layout.manifest.is_plain() {
+            true => (*window / (4 * self.block_size)).clamp(1, MAX_BLOCKS_PER_REQUEST),
+            false => 1,
+        };
         while *window > 0
-            && let Some(span) = layout.span(position)
+            && let Some(first) = layout.span(position)
         {
-            let key = DataKey::Block { id, start: span.start };
-            if !self.data.contains(key) {
-                let load = self.load_block(id, layout, span);
-                if load.cost > self.data.prepare_scan(self.data.budget.limit / 4)
-                    || !self.data.prefetch(key, || load)
-                {
-                    *window = 0;
-                }
+            let run = self.missing_run(id, layout, first, count);
+            let last = run.last().unwrap_or(&first);
+            let must_wait = run.len() > 1 && last.start - first.start >= *window;
+            if must_wait || !self.prefetch_run(id, layout, &run) {
+                *window = 0;
             }
-            *window = window.saturating_sub(span.boundary - span.start);
-            position = span.boundary;
+            *window = window.saturating_sub(last.boundary - first.start);
+            position = last.boundary;
         }
+    }
+
+    /// Returns up to `count` adjacent blocks from `first` on that are not in the cache.
+    fn missing_run(&self, id: Uuid, layout: &Layout, first: Span, count: usize) -> Vec<Span> {
+        let adjacent =
+            successors(Some(first), |span| layout.span(span.end).filter(|_| span.end == span.boundary));
+        adjacent
+            .take(count)
+            .take_while(|span| !self.data.contains(DataKey::Block { id, start: span.start }))
+            .collect()
+    }
+
+    /// Returns false if there is no memory for the blocks.
+    fn prefetch_run(self: &Arc<Self>, id: Uuid, layout: &Layout, run: &[Span]) -> bool {
+        let loads = match *run {
+            [] => return true,
+            [span] => vec![self.load_block(id, layout, span)],
+            _ => self.load_run(layout, run),
+        };
+        let cost: usize = loads.iter().map(|load| load.cost).sum();
+        let start =
+            |(span, load): (&Span, _)| self.data.prefetch(DataKey::Block { id, start: span.start }, || load);
+        cost <= self.data.prepare_scan(self.data.budget.limit / 4) && run.iter().zip(loads).all(start)
     }
 }

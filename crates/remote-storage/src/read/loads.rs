@@ -87,6 +87,37 @@ impl Reader {
         }
     }
 
+    /// Returns the loads of adjacent blocks of a plain segment, which share one request.
+    pub(super) fn load_run(self: &Arc<Self>, layout: &Layout, run: &[Span]) -> Vec<Load<Data>> {
+        let (spans, response) = (Arc::<[Span]>::from(run), Arc::new(OnceCell::new()));
+        let load = |(index, &span): (usize, &Span)| {
+            let (reader, manifest) = (self.clone(), layout.manifest.clone());
+            let (spans, response) = (spans.clone(), response.clone());
+            Load {
+                cost: self.block_cost(&span),
+                run: Box::new(move |charge| {
+                    Box::pin(async move {
+                        let parts = response.get_or_init(|| reader.get_run(&manifest, &spans)).await;
+                        let bytes = parts.as_ref().map_err(Error::clone)?[index].clone();
+                        let block = reader.client.check_block(&manifest, &span, bytes);
+                        charge.resize(reader.block_cost(&span) + ENTRY_BYTES);
+                        Ok(Data::Block(Arc::new(block)))
+                    })
+                }),
+            }
+        };
+        run.iter().enumerate().map(load).collect()
+    }
+
+    /// Copies each block out of the response, so that it can be evicted alone. During that step, which never waits, the run takes
+    /// twice its memory. A block beyond the object's end is short, which its check reports.
+    async fn get_run(&self, manifest: &Manifest, run: &[Span]) -> Result<Vec<Bytes>, Error> {
+        let start = run[0].start;
+        let all = self.client.get(&manifest.log_key, start..run[run.len() - 1].end).await?;
+        let index = |position: usize| (position - start).min(all.len());
+        Ok(run.iter().map(|span| Bytes::copy_from_slice(&all[index(span.start)..index(span.end)])).collect())
+    }
+
     /// Returns the chunks that cover `span`, in aligned groups of about a block, each for one request.
     fn chunk_groups(&self, manifest: &Manifest, span: &Span) -> Vec<Range<usize>> {
         if manifest.is_plain() {

@@ -101,6 +101,23 @@ async fn a_load_outlives_its_callers_and_is_shared() {
 
 /// Counts round trips instead of time: on this single thread, loads run only while the consumer waits.
 #[tokio::test]
+async fn a_fast_consumer_gets_several_blocks_with_each_request() {
+    let (_fixture, storage) = Fixture::opened("ottla.tiered.cache.bytes=4194304");
+    let segment = sample(0, &vec![8000; 1000]).upload(&storage).await.segment;
+    let mut offset = 0;
+    while offset < segment.next_offset() {
+        match storage
+            .poll_read(&ReadRequest::new(&segment, offset..segment.next_offset(), 33_000), Waker::noop())
+        {
+            Poll::Ready(read) => offset = read.unwrap().next_offset,
+            Poll::Pending => loads_finished(&storage).await,
+        }
+    }
+    let stats = storage.stats();
+    assert!(stats.get_requests < 60 && stats.get_bytes < 8_300_000, "for 125 blocks: {stats:?}");
+}
+
+#[tokio::test]
 async fn read_ahead_hides_latency_within_and_across_segments() {
     for (count, batches) in [(1, 1000), (10, 100), (125, 8)] {
         let (_fixture, storage) = Fixture::opened("ottla.tiered.cache.bytes=4194304");
