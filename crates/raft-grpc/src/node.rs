@@ -281,7 +281,7 @@ impl Start {
             return Err(stopped());
         }
         let (peers, runtime) = (member.peers.clone(), runtime.clone());
-        let wire = |quorum| GrpcTransport { peers, runtime, quorum, has_voted: false };
+        let wire = |quorum| GrpcTransport::new(peers, runtime, quorum);
         let (driver, quorum) = Driver::start(DriverConfig::new(replica), feed, wire)
             .map_err(|error| Error::Directory(error.to_string()))?;
         place.driver = Some(driver);

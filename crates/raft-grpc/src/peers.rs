@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_quorum::{Handle, Transport};
+use ottla_raft::message::FetchRequest;
 use ottla_raft::{Destination, HostPort, Request, Response};
 use parking_lot::Mutex;
 use tonic::Status;
@@ -22,6 +23,8 @@ use crate::network::{Connection, Network};
 
 /// A fetch response has at least one batch, which can be up to 8 MiB.
 pub(crate) const MAX_PEER_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
+/// How much later a follower may learn that a command is committed, if no other command follows.
+const LINGER_MS: i32 = 1;
 
 /// The two connections to each member. Raft has its own, so that it never queues behind commands.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -178,15 +181,46 @@ fn failure(status: &Status) -> Error {
 
 /// The quorum's gRPC transport.
 pub(crate) struct GrpcTransport {
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) runtime: tokio::runtime::Handle,
-    pub(crate) quorum: Handle,
+    peers: Arc<Peers>,
+    runtime: tokio::runtime::Handle,
+    quorum: Handle,
     /// Whether this member has been a voter since it started. If so, it does not rejoin after being removed.
-    pub(crate) has_voted: bool,
+    has_voted: bool,
+    linger: Linger,
+}
+
+impl GrpcTransport {
+    pub(crate) fn new(peers: Arc<Peers>, runtime: tokio::runtime::Handle, quorum: Handle) -> GrpcTransport {
+        GrpcTransport { peers, runtime, quorum, has_voted: false, linger: Linger::default() }
+    }
+}
+
+/// Lets the next records carry the high watermark of the previous ones.
+///
+/// A leader responds at once to a follower whose high watermark is stale (KIP-1166). With one writer, that doubles the
+/// messages, and the next record finds no fetch waiting. So the first fetch after new records does not state its high watermark,
+/// and waits only for [`LINGER_MS`]. Every response has the leader's high watermark.
+#[derive(Default)]
+struct Linger {
+    /// The offset of the last fetch.
+    offset: i64,
+}
+
+impl Linger {
+    fn apply(&mut self, fetch: &mut FetchRequest) {
+        let has_new_records = std::mem::replace(&mut self.offset, fetch.offset) != fetch.offset;
+        if has_new_records && fetch.high_watermark < fetch.offset {
+            fetch.high_watermark = i64::MAX;
+            fetch.max_wait_ms = fetch.max_wait_ms.min(LINGER_MS);
+        }
+    }
 }
 
 impl Transport for GrpcTransport {
-    fn send(&mut self, to: Destination, correlation: u64, request: Request) {
+    fn send(&mut self, to: Destination, correlation: u64, mut request: Request) {
+        if let Request::Fetch(fetch) = &mut request {
+            self.linger.apply(fetch);
+        }
         self.has_voted = self.has_voted || self.quorum.status().is_voter;
         if self.has_voted && matches!(request, Request::AddVoter(_)) {
             return self.quorum.response(correlation, None);
@@ -208,5 +242,34 @@ impl Transport for GrpcTransport {
                 }
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_raft::ReplicaKey;
+
+    use super::*;
+
+    #[test]
+    fn only_the_first_fetch_after_uncommitted_records_lingers() {
+        let mut linger = Linger::default();
+        let mut send = |offset, high_watermark| {
+            let mut fetch = FetchRequest {
+                cluster_id: None,
+                replica: ReplicaKey::new(2, uuid::Uuid::nil()),
+                epoch: 1,
+                offset,
+                last_epoch: 1,
+                high_watermark,
+                max_wait_ms: 250,
+                max_bytes: 1,
+            };
+            linger.apply(&mut fetch);
+            (fetch.high_watermark, fetch.max_wait_ms)
+        };
+        assert_eq!(send(5, 4), (i64::MAX, LINGER_MS));
+        assert_eq!(send(5, 4), (4, 250), "records that cannot be committed must not cause polling");
+        assert_eq!(send(6, 6), (6, 250));
     }
 }

@@ -208,7 +208,7 @@ impl Host {
         }
         let replica = opening.replica(self.random.lock().bits())?;
         let (peers, runtime) = (member.peers.clone(), tokio::runtime::Handle::current());
-        let wire = |quorum| GrpcTransport { peers, runtime, quorum, has_voted: false };
+        let wire = |quorum| GrpcTransport::new(peers, runtime, quorum);
         let opened = Engine::open(replica, feed, wire, self.now());
         let (mut engine, quorum) = opened.map_err(|error| Error::Directory(error.to_string()))?;
         quorum.resume_delivery();
