@@ -140,29 +140,26 @@ impl Pack {
         let mut object = Vec::with_capacity(self.memory + 4096);
         object.extend(HEADER);
         let mut directory = Directory::default();
-        let mut contents = Vec::new();
         let mut batch_bytes = 0;
         let copies = Some(ranges(self.copies.keys().copied()));
         let mut pending = self.copies.into_values().flatten().peekable();
         while pending.peek().is_some() {
-            let (mut pieces, mut uncompressed_bytes) = (Vec::new(), 0);
-            contents.clear();
-            while let Some(next) = pending
-                .next_if(|next| pieces.is_empty() || contents.len() + next.piece.size as usize <= BLOCK_BYTES)
+            let mut pieces = Vec::new();
+            let mut parts = Vec::new();
+            let mut size = 0;
+            let mut uncompressed_bytes = 0;
+            while let Some(next) =
+                pending.next_if(|next| pieces.is_empty() || size + next.piece.size as usize <= BLOCK_BYTES)
             {
-                next.parts.iter().for_each(|part| contents.extend_from_slice(part));
+                size += next.piece.size as usize;
                 uncompressed_bytes += next.uncompressed_bytes;
+                parts.extend(next.parts);
                 pieces.push(next.piece);
             }
             let start = object.len();
-            codec.seal(
-                &name,
-                &contents,
-                compress && uncompressed_bytes >= contents.len() / 4,
-                &mut object,
-            )?;
+            codec.seal(&name, &parts, compress && uncompressed_bytes >= size / 4, &mut object)?;
             directory.blocks.push(Block { size: (object.len() - start) as u32, pieces });
-            batch_bytes += contents.len() as u32;
+            batch_bytes += size as u32;
         }
         let start = object.len();
         codec.seal_json(&name, &directory, &mut object)?;

@@ -1,6 +1,7 @@
 //! Frames: bytes with a checksum, which may be compressed and encrypted. A frame is valid only at its own position, in its own
 //! object and backup.
 
+use std::borrow::Borrow;
 use std::fmt;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -87,37 +88,45 @@ pub(crate) struct Codec {
 }
 
 impl Codec {
-    /// Appends a frame to the object `name`.
+    /// Appends a frame to the object `name`. Its contents are the parts, one after the other.
     pub(crate) fn seal(
         &self,
         name: &str,
-        contents: &[u8],
+        parts: &[impl Borrow<[u8]>],
         compress: bool,
         object: &mut Vec<u8>,
     ) -> Result<()> {
         let failed = |why: &dyn fmt::Display| Error::refused(format_args!("failed to encode {name}: {why}"));
-        if contents.len() > MAX_FRAME_BYTES {
-            return Err(failed(&format_args!("{} bytes exceed the limit of 128 MiB", contents.len())));
+        let length: usize = parts.iter().map(|part| part.borrow().len()).sum();
+        if length > MAX_FRAME_BYTES {
+            return Err(failed(&format_args!("{length} bytes exceed the limit of 128 MiB")));
         }
-        let compressed = compress.then(|| zstd::bulk::compress(contents, ZSTD_LEVEL)).transpose();
-        let compressed = compressed.map_err(|error| failed(&error))?.filter(|it| it.len() < contents.len());
+        let compressed = compress.then(|| match parts {
+            [whole] => zstd::bulk::compress(whole.borrow(), ZSTD_LEVEL),
+            _ => zstd::bulk::compress(&parts.concat(), ZSTD_LEVEL),
+        });
+        let compressed =
+            compressed.transpose().map_err(|error| failed(&error))?.filter(|it| it.len() < length);
         let (start, identity) = (object.len(), format!("{}/{name}", self.backup_id));
         let context = format!("{identity}@{start}");
         object.push(if compressed.is_some() { ZSTD } else { PLAIN });
-        object.extend((contents.len() as u32).to_be_bytes());
-        let payload = compressed.as_deref().unwrap_or(contents);
+        object.extend((length as u32).to_be_bytes());
+        let append_payload = |object: &mut Vec<u8>| match &compressed {
+            Some(compressed) => object.extend_from_slice(compressed),
+            None => parts.iter().for_each(|part| object.extend_from_slice(part.borrow())),
+        };
         if let Some(key) = &self.key {
             let mut nonce = [0; NONCE_LEN];
             rand::fill(&mut nonce).map_err(|error| failed(&error))?;
             let aad = Aad::from([context.as_bytes(), &object[start..]].concat());
             object.extend(nonce);
-            object.extend_from_slice(payload);
+            append_payload(object);
             let text = &mut object[start + HEAD_BYTES + NONCE_LEN..];
             let nonce = Nonce::assume_unique_for_key(nonce);
             let tag = key.of_object(&identity).seal_in_place_separate_tag(nonce, aad, text);
             object.extend_from_slice(tag.map_err(|error| failed(&error))?.as_ref());
         } else {
-            object.extend_from_slice(payload);
+            append_payload(object);
         }
         object.extend(crc32c_of_two(context.as_bytes(), &object[start..]).to_be_bytes());
         Ok(())
@@ -161,7 +170,7 @@ impl Codec {
     /// Appends a frame of JSON.
     pub(crate) fn seal_json(&self, name: &str, value: &impl Serialize, object: &mut Vec<u8>) -> Result<()> {
         let json = serde_json::to_vec(value).map_err(Error::refused)?;
-        self.seal(name, &json, !self.backup_id.is_empty(), object)
+        self.seal(name, &[json], !self.backup_id.is_empty(), object)
     }
 
     pub(crate) fn open_json<T: DeserializeOwned>(

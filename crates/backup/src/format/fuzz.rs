@@ -36,9 +36,9 @@ pub fn fuzz(input: &[u8]) {
     // A line with a directory, and then the contents of its first block.
     let (json, contents) = input.split_at(input.iter().position(|byte| *byte == b'\n').unwrap_or_default());
     let mut object = HEADER.to_vec();
-    if codec.seal(&name, contents.get(1..).unwrap_or_default(), false, &mut object).is_ok() {
+    if codec.seal(&name, &[contents.get(1..).unwrap_or_default()], false, &mut object).is_ok() {
         let start = object.len();
-        let _ = codec.seal(&name, json, false, &mut object);
+        let _ = codec.seal(&name, &[json], false, &mut object);
         object.extend(((object.len() - start) as u32).to_be_bytes());
         let object = object.into();
         let _ = Directory::of_object(&codec, &name, &object).map(|it| it.verify(&codec, &name, &object));
