@@ -1,18 +1,20 @@
 //! The baseline for any broker: a process that receives frames of the same size, writes them to a file and
-//! responds without parsing them. Its cost is the kernel's cost.
+//! responds without parsing them, or sends that file back. Its cost is the kernel's cost.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustix::event::{PollFd, PollFlags, poll};
 
 use super::load::Load;
 use super::report::Figures;
+use crate::cluster::rig::load::Work;
 use crate::cluster::rig::wait_for;
 use crate::frame::{self, Bytes};
 use crate::process;
@@ -28,6 +30,8 @@ const FLIGHT: usize = 5;
 /// The overhead per record in bytes: offset, timestamp and lengths.
 const FRAME_OF_RECORD: usize = 8;
 const HEAD_OF_BATCH: usize = 61;
+/// The size of the response to an empty frame, which stands for a Fetch request of three partitions.
+const FETCH_BYTES: usize = 3 << 20;
 
 /// Measures the baseline's throughput and CPU seconds per million records, for records of 100 bytes and 1
 /// KiB.
@@ -76,6 +80,38 @@ fn one(size: usize, records: u64) -> Result<(f64, f64)> {
     Ok((records / took, spent / records * 1e6))
 }
 
+/// A consumer of the baseline server. It reads the same bytes again and again.
+pub struct Consumer {
+    stream: TcpStream,
+    buffer: Vec<u8>,
+    records_per_batch: u64,
+}
+
+impl Consumer {
+    /// Writes this many bytes in full batches, which the server then has in its page cache.
+    pub fn new(floor: &Floor, bytes: u64, records_per_batch: u64) -> Result<Consumer> {
+        let mut stream = TcpStream::connect(("127.0.0.1", floor.port))?;
+        stream.set_nodelay(true)?;
+        let frame = frame::framed(&[7; BATCH]);
+        for _ in 0..bytes / BATCH as u64 {
+            stream.write_all(&frame)?;
+            stream.read_exact(&mut [0; ANSWER])?;
+        }
+        Ok(Consumer { stream, buffer: vec![0; FETCH_BYTES], records_per_batch })
+    }
+
+    pub fn consume(&mut self, deadline: Instant) -> Result<Work> {
+        let records = (FETCH_BYTES / BATCH) as u64 * self.records_per_batch;
+        let mut work = Work::default();
+        while Instant::now() < deadline {
+            self.stream.write_all(&frame::framed(&[]))?;
+            self.stream.read_exact(&mut self.buffer)?;
+            work += Work { requests: 1, records, bytes: FETCH_BYTES as u64 };
+        }
+        Ok(work)
+    }
+}
+
 /// The baseline server's process. It exits, and its files vanish, on drop.
 pub struct Floor {
     child: Child,
@@ -115,6 +151,8 @@ impl Drop for Floor {
 struct Connection {
     file: File,
     position: u64,
+    /// Where the next response to an empty frame starts.
+    read_position: u64,
     buffer: Vec<u8>,
     /// The number of bytes in `buffer`.
     end: usize,
@@ -132,14 +170,34 @@ impl Connection {
             if self.end - begin < whole {
                 break;
             }
-            self.file.write_all_at(&self.buffer[begin + 4..begin + whole], self.position)?;
-            self.position += whole as u64 - 4;
-            (begin, count) = (begin + whole, count + 1);
+            if whole == 4 {
+                self.send_file(stream)?;
+            } else {
+                self.file.write_all_at(&self.buffer[begin + 4..begin + whole], self.position)?;
+                self.position += whole as u64 - 4;
+                count += 1;
+            }
+            begin += whole;
         }
         stream.write_all(&answers[..count * ANSWER])?;
         self.buffer.copy_within(begin..self.end, 0);
         self.end -= begin;
         Ok(true)
+    }
+
+    /// Sends the file's next [`FETCH_BYTES`] with `sendfile`, and starts again at its end.
+    fn send_file(&mut self, stream: &TcpStream) -> Result<()> {
+        if self.read_position + FETCH_BYTES as u64 > self.position {
+            self.read_position = 0;
+        }
+        let mut left = FETCH_BYTES;
+        while left > 0 {
+            let sent = ottla_platform::send_file(stream.as_fd(), &self.file, self.read_position, left)?;
+            ensure!(sent > 0, "the file is shorter than one response");
+            self.read_position += sent as u64;
+            left -= sent;
+        }
+        Ok(())
     }
 }
 
@@ -177,8 +235,9 @@ pub fn serve(port_file: &str, data: &str) -> Result<()> {
             stream.set_nodelay(true)?;
             streams.push(stream);
             connections.push(Connection {
-                file: File::create(data)?,
+                file: File::options().read(true).write(true).create(true).truncate(true).open(data)?,
                 position: 0,
+                read_position: 0,
                 buffer: vec![0; 1 << 20],
                 end: 0,
             });

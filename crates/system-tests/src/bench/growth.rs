@@ -99,11 +99,15 @@ fn restart(rig: &mut Rig, partitions: usize, units: usize) -> Result<f64> {
 
 fn partitions(rig: &mut Rig, count: usize) -> Result<Run> {
     rig.start()?;
-    let create = cpu_once(rig, count, || rig.topic(TOPIC, count as i32, &[]))?;
     let (mut client, all) = (rig.node(1).client()?, Vec::from_iter(0..count as i32));
     let (batch, offsets) =
         (plain_batch(10, 100).bytes(), Vec::from_iter(all.iter().map(|index| (*index, 0))));
     let produce = produce_request(TOPIC, &all, &batch, -1);
+    // A partition's files are created by its first append at the latest.
+    let create = cpu_once(rig, count, || {
+        rig.topic(TOPIC, count as i32, &[])?;
+        client.exchange(&produce)?.produced().map(drop)
+    })?;
     let append = cpu(rig, count, || client.exchange(&produce)?.produced().map(drop))?;
     // The same bytes of each partition at both sizes, however many were appended.
     let fetch = Fetch { partition_bytes: 4 * batch.len() as i32, ..Fetch::NOW }.request(TOPIC, &offsets);
@@ -113,7 +117,7 @@ fn partitions(rig: &mut Rig, count: usize) -> Result<Run> {
     rig.topic(TOPIC, count as i32, &[])?;
     client.exchange(&produce)?.produced()?;
     Ok(Run::default()
-        .with("CPU to create the topic, per partition", MICROS, create)
+        .with("CPU to create the topic and append once, per partition", MICROS, create)
         .with("CPU per appended batch", MICROS, append)
         .with("CPU per fetched partition", MICROS, fetch)
         .with("CPU to delete the topic, per partition", MICROS, delete)

@@ -1,32 +1,37 @@
 //! The part `registry`: the schema registry's load time and lookups, and the cost of validation in the broker.
 
+use std::fs::File;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 
 use super::method::{self, Comparison, Options, Results, Run, Table, compare, interleave};
 use super::tables::cell;
 use crate::batch::signed;
 use crate::cluster::rig::load::{IN_FLIGHT, Template, saturate};
-use crate::cluster::rig::{Rig, TIMEOUT};
+use crate::cluster::rig::{Program, Rig, TIMEOUT};
 use crate::frame::Bytes;
-use crate::process::scratch;
+use crate::process::{KillOnDrop, scratch};
 use crate::registry::cluster::rig;
 use crate::registry::http::{Api, Connection};
 use crate::registry::records::{self, Codec, Record};
-use crate::registry::{avro, framed};
+use crate::registry::{avro, body, framed};
 use crate::retry::retry;
+use crate::server::{System, free_ports};
 
 const CONNECTIONS: usize = 32;
 const RUN_TIME: Duration = Duration::from_secs(1);
 /// The bytes that one run of producers writes at most.
 const RUN_BYTES: u64 = 400 << 20;
 const VERSIONS_PER_SUBJECT: i64 = 5;
+/// The variable with a shell command that runs another registry in one process, on the port `$PORT` and the broker `$BOOTSTRAP`.
+const PEER: &str = "PEER_REGISTRY";
 
 /// Runs the selected rows.
 pub fn measure(options: &Options, results: &mut Results) -> Result<()> {
-    options.check_rows(&["schemas", "validation"])?;
+    options.check_rows(&["schemas", "validation", "peer"])?;
     let rounds = options.runs.unwrap_or(if options.quick { 1 } else { 5 });
     if options.selects("schemas") {
         results.row("schemas", options, || schemas(if options.quick { 10_000 } else { 100_000 }, rounds))?;
@@ -34,7 +39,14 @@ pub fn measure(options: &Options, results: &mut Results) -> Result<()> {
     if options.selects("validation") {
         results.row("validation", options, || validation(rounds))?;
     }
-    ["small", "large", "validation"]
+    if options.selects("peer") {
+        match std::env::var(PEER) {
+            Ok(command) => _ = results.row("peer", options, || peer(&command, rounds))?,
+            Err(_) if options.rows.is_empty() => println!("-- skipping the row peer: {PEER} is not set"),
+            Err(_) => bail!("the row peer needs {PEER}, a command that runs another schema registry"),
+        }
+    }
+    ["small", "large", "validation", "ottla", "peer"]
         .iter()
         .try_for_each(|name| scratch(&format!("bench-registry-{name}")).map(drop))
 }
@@ -112,6 +124,47 @@ fn schemas(count: i64, rounds: usize) -> Result<Vec<Comparison>> {
     let runs = interleave(&[&small, &large], rounds, |side| nodes[side].run())?;
     let title = format!("registry, {large} schemas against {small}");
     Ok(compare(Table::Contrast, &title, [&runs[0], &runs[1]], &rounds.to_string()))
+}
+
+/// Compares registrations and lookups with another registry. Each keeps `_schemas` on an Ottla node of its own, whose CPU time
+/// counts too.
+fn peer(command: &str, rounds: usize) -> Result<Vec<Comparison>> {
+    let (mut own, own_api) = rig("bench-registry-ottla", 1)?;
+    own.start()?;
+    let dir = scratch("bench-registry-peer")?;
+    let mut broker = Rig::started(&Program::of(System::Ottla), &dir, 1, &[])?;
+    let [port] = free_ports()?;
+    let log = File::create(dir.join("peer.log"))?;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("exec {command}")]).stdout(log.try_clone()?).stderr(log);
+    shell.env("PORT", port.to_string()).env("BOOTSTRAP", format!("127.0.0.1:{}", broker.node(1).port));
+    let process = KillOnDrop(shell.spawn()?);
+    let sides = [(Api::on(port), vec![process.0.id(), broker.node(1).pid()?]), (own_api, own.pids()?)];
+    sides.iter().try_for_each(|(api, _)| api.register("first-value", EVENT).map(drop))?;
+    let mut number = 0;
+    let runs = interleave(&["peer", "Ottla"], rounds, |side| {
+        let (api, pids) = &sides[side];
+        let (ids, writing) = method::measure(pids, || {
+            let (mut connection, mut ids) = (Connection::open(api.port)?, Vec::new());
+            let start = Instant::now();
+            while start.elapsed() < RUN_TIME {
+                number += 1;
+                let line = format!("POST /subjects/events-{number}-value/versions");
+                connection.send(&api.request(&line, &body(&avro(&format!("Event{number}"), 10))))?;
+                ids.push(connection.receive()?.id()?);
+            }
+            Ok(ids)
+        })?;
+        let request = |id: &i64| api.request(&format!("GET /schemas/ids/{id}"), &Value::Null);
+        let requests: Vec<String> = ids.iter().map(request).collect();
+        let (lookups, reading) = method::measure(pids, || look_up(*api, &requests))?;
+        Ok(Run::default()
+            .with("registrations by one client", "1/s", ids.len() as f64 / writing.elapsed)
+            .with("lookups by id", "1/s", lookups / reading.elapsed)
+            .with("lookups by id per core", "1/s", lookups / reading.broker))
+    })?;
+    own.check().and(broker.check())?;
+    Ok(compare(Table::Contrast, "another registry and Ottla", [&runs[0], &runs[1]], &rounds.to_string()))
 }
 
 const EVENT: &str = r#"{"type":"record","name":"Event","fields":[{"name":"user","type":"long"},{"name":"event","type":"string"},

@@ -48,6 +48,7 @@ const ROWS: &[(&str, usize, Row)] = &[
     ("replicated-1k", 3, |bench, rigs| rows::produce(bench, rigs, 1024)),
     ("replicated-latency", 3, |bench, rigs| rows::latency(bench, rigs, false)),
     ("replicated-rdkafka-1k", 3, |bench, rigs| rows::rdkafka(bench, rigs, 1024)),
+    ("commits", 3, rows::commits),
     ("small-16", 3, |bench, rigs| traffic::fixed_rate(bench, rigs, traffic::USUAL)),
     ("small-groups", 3, |bench, rigs| traffic::fixed_rate(bench, rigs, traffic::GROUPS)),
     ("small-transactions", 3, |bench, rigs| traffic::fixed_rate(bench, rigs, traffic::TRANSACTIONS)),

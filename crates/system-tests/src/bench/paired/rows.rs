@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 
 use super::{Bench, MIB, PARTITIONS, Topic, titled};
-use crate::bench::floor::Floor;
+use crate::bench::floor::{Consumer, Floor};
 use crate::bench::load::Target;
 use crate::bench::method::{Comparison, Cost, Run, Table, compare, measure};
 use crate::bench::report::Figures;
 use crate::cluster::rig::client::Client;
 use crate::cluster::rig::host::{self, Cgroup};
 use crate::cluster::rig::load::{IN_FLIGHT, Producer, Template, Work, consume, paced, saturate};
-use crate::cluster::rig::{Rig, TIMEOUT};
+use crate::cluster::rig::{Rig, TIMEOUT, wait_for};
 use crate::librdkafka;
 
 /// The most that a slice writes, over all replicas. It stays below the kernel's threshold for writeback on a
@@ -70,6 +70,22 @@ impl Shape {
         })
     }
 
+    fn connect_to_floor(&self, floor: &Floor) -> Result<Vec<Producer>> {
+        let producer =
+            |_| Ok(Producer::new(Client::connect(floor.port)?, 0, "floor", &[0], 1, &self.template));
+        (0..self.producers).map(producer).collect()
+    }
+
+    /// Like [`Shape::run`], on the bare loop of system calls.
+    fn run_on_floor(&self, bench: &Bench, time: Duration) -> Result<Run> {
+        in_slices(time, |left| {
+            let floor = Floor::start()?;
+            let mut producers = self.connect_to_floor(&floor)?;
+            bench.prepare_memory(SLICE_BYTES)?;
+            measure(&[floor.pid()], || saturate(&mut producers, self.in_flight, left, SLICE_BYTES))
+        })
+    }
+
     /// Runs a row whose topic is too costly to recreate, and whose small batches write little.
     fn on_one_topic(
         &self,
@@ -89,6 +105,36 @@ impl Shape {
             Ok(Run::default().with_throughput("", work, cost))
         })
     }
+
+    /// Runs a row of [`Shape::run`], beside the bare loop.
+    fn beside_floor(&self, bench: &Bench, rigs: &[Rig], title: &str) -> Result<Vec<Comparison>> {
+        beside_floor(bench, rigs, title, |side, time| match rigs.get(side) {
+            Some(rig) => self.run(bench, rig, time),
+            None => self.run_on_floor(bench, time),
+        })
+    }
+}
+
+/// Runs a row. On one node, the bare loop of system calls is a further side, after those of `rigs`.
+fn beside_floor(
+    bench: &Bench,
+    rigs: &[Rig],
+    title: &str,
+    run: impl FnMut(usize, Duration) -> Result<Run>,
+) -> Result<Vec<Comparison>> {
+    let title = titled(rigs, title);
+    let mut sides = bench.names();
+    let has_floor = rigs[0].nodes.len() == 1;
+    sides.extend(has_floor.then_some("bare loop"));
+    let runs = bench.runs(&sides, run)?;
+    let mut comparisons = bench.compare(&title, &runs, &bench.method());
+    if let ([.., ottla, floor], true) = (&runs[..], has_floor) {
+        let title = format!("{title}, Ottla against the bare loop");
+        let contrasts = compare(Table::Contrast, &title, [floor, ottla], &bench.method());
+        comparisons
+            .extend(contrasts.into_iter().filter(|contrast| !contrast.name.contains("per broker core")));
+    }
+    Ok(comparisons)
 }
 
 /// Repeats `slice`, which gets the remaining time, until the slices add up to `time`.
@@ -102,32 +148,13 @@ fn in_slices(time: Duration, mut slice: impl FnMut(Duration) -> Result<(Work, Co
     Ok(Run::default().with_throughput("", work, cost))
 }
 
-/// Full batches of 16 KiB. On one node, the bare loop of system calls is a further side.
+/// Full batches of 16 KiB.
 pub(super) fn produce(bench: &Bench, rigs: &[Rig], size: usize) -> Result<Vec<Comparison>> {
-    let shape = Shape::usual(PARTITIONS, Template::full(size));
-    let (title, mut sides) = (titled(rigs, &format!("produce {}", label(size))), bench.names());
-    let has_floor = rigs[0].nodes.len() == 1;
-    sides.extend(has_floor.then_some("bare loop"));
-    let runs = bench.runs(&sides, |side, time| match rigs.get(side) {
-        Some(rig) => shape.run(bench, rig, time),
-        None => in_slices(time, |left| {
-            let floor = Floor::start()?;
-            let producer = |index| {
-                Ok(Producer::new(Client::connect(floor.port)?, 0, "floor", &[index], 1, &shape.template))
-            };
-            let mut producers = (0..PARTITIONS).map(producer).collect::<Result<Vec<_>>>()?;
-            bench.prepare_memory(SLICE_BYTES)?;
-            measure(&[floor.pid()], || saturate(&mut producers, IN_FLIGHT, left, SLICE_BYTES))
-        }),
-    })?;
-    let mut comparisons = bench.compare(&title, &runs, &bench.method());
-    if let ([.., ottla, floor], true) = (&runs[..], has_floor) {
-        let title = format!("{title}, Ottla against the bare loop");
-        let contrasts = compare(Table::Contrast, &title, [floor, ottla], &bench.method());
-        comparisons
-            .extend(contrasts.into_iter().filter(|contrast| !contrast.name.contains("per broker core")));
-    }
-    Ok(comparisons)
+    Shape::usual(PARTITIONS, Template::full(size)).beside_floor(
+        bench,
+        rigs,
+        &format!("produce {}", label(size)),
+    )
 }
 
 /// Batches of 400 records of 100 B, which LZ4 compresses to about 16 KiB. The broker decompresses them to validate.
@@ -145,7 +172,7 @@ pub(super) fn partitions(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparis
 /// Each connection has one request with a 1 KiB record in flight, to one of 10 partitions.
 pub(super) fn connections(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>> {
     let shape = Shape { producers: 1000, in_flight: 1, ..Shape::usual(10, Template::of(1, 1024)) };
-    shape.on_one_topic(bench, rigs, "produce over 1,000 connections", &[])
+    shape.beside_floor(bench, rigs, "produce over 1,000 connections")
 }
 
 /// Each partition has a producer with five requests of one 1 KiB record in flight.
@@ -156,21 +183,70 @@ pub(super) fn fsync(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>> 
 
 /// One consumer reads the same 384 MiB from the page cache again and again, 1 MiB per partition and fetch.
 pub(super) fn consume_cached(bench: &Bench, rigs: &[Rig], size: usize) -> Result<Vec<Comparison>> {
+    let bytes = if bench.quick { 48 } else { 384 } * MIB;
     let prepare = |rig| {
         let topic = Topic::create(rig, PARTITIONS, &[])?;
-        topic.fill(size, if bench.quick { 48 } else { 384 } * MIB)?;
+        topic.fill(size, bytes)?;
         Ok(topic)
     };
-    bench.row(&format!("consume {}", label(size)), rigs, prepare, |rig, topic, time| {
-        let (mut client, ends) = (topic.leader()?, topic.ends()?);
-        let (work, cost) = measure(&rig.pids()?, || {
-            let (mut work, deadline) = (Work::default(), Instant::now() + time);
-            while Instant::now() < deadline {
-                work += consume(&mut client, &topic.name, &ends, deadline)?;
+    let topics = rigs.iter().map(prepare).collect::<Result<Vec<_>>>()?;
+    let floor = Floor::start()?;
+    let mut floor_consumer = Consumer::new(&floor, bytes, Template::full(size).records)?;
+    beside_floor(bench, rigs, &format!("consume {}", label(size)), |side, time| {
+        let (work, cost) = match topics.get(side) {
+            Some(topic) => {
+                let (mut client, ends) = (topic.leader()?, topic.ends()?);
+                measure(&topic.rig.pids()?, || {
+                    let (mut work, deadline) = (Work::default(), Instant::now() + time);
+                    while Instant::now() < deadline {
+                        work += consume(&mut client, &topic.name, &ends, deadline)?;
+                    }
+                    Ok(work)
+                })?
             }
-            Ok(work)
-        })?;
+            None => measure(&[floor.pid()], || floor_consumer.consume(Instant::now() + time))?,
+        };
         Ok(Run::default().with_throughput("", work, cost))
+    })
+}
+
+/// Each of 16 groups commits one offset after the other, on a thread of its own.
+pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>> {
+    const GROUPS: usize = 16;
+    let prepare = |rig| {
+        let topic = Topic::create(rig, 1, &[])?;
+        let connect = |index| {
+            let group = format!("committer-{index}");
+            let mut nodes = rig.nodes.iter().cycle();
+            wait_for("the group coordinator", || {
+                let mut client = nodes.next().context("the cluster has no node")?.client()?;
+                client.find_coordinator(&group)?;
+                client.commit(&group, &topic.name, 0)?;
+                Ok((group.clone(), client))
+            })
+        };
+        Ok(((0..GROUPS).map(connect).collect::<Result<Vec<_>>>()?, topic))
+    };
+    bench.row("offset commits of 16 groups", rigs, prepare, |rig, (groups, topic), time| {
+        let deadline = Instant::now() + time;
+        let commit = |(group, client): &mut (String, Client)| {
+            let mut latencies = Vec::new();
+            while let Some(start) = Some(Instant::now()).filter(|now| *now < deadline) {
+                client.commit(group, &topic.name, latencies.len() as i64)?;
+                latencies.push(start.elapsed().as_secs_f64() * 1e3);
+            }
+            Ok(latencies)
+        };
+        let (latencies, cost) = measure(&rig.pids()?, || {
+            thread::scope(|scope| {
+                let threads: Vec<_> = groups.iter_mut().map(|group| scope.spawn(|| commit(group))).collect();
+                let joined =
+                    threads.into_iter().map(|it| it.join().map_err(|_| anyhow!("a group panicked"))?);
+                Ok(joined.collect::<Result<Vec<_>>>()?.concat())
+            })
+        })?;
+        let work = Work { records: latencies.len() as u64, ..Work::default() };
+        Ok(Run::default().with_throughput("", work, cost).with_latency("", &[99.0], latencies))
     })
 }
 
@@ -229,14 +305,21 @@ pub(super) fn latency(bench: &Bench, rigs: &[Rig], writeback: bool) -> Result<Ve
 
 /// A consumer reads a backlog of 512 MiB from the disk at full speed, while a producer appends 1,000 records of
 /// 1 KiB a second to the same partition. The backlog is evicted from the page cache before each pass.
+///
+/// On the side of the bare loop, the consumer reads from Ottla. That shows the latency that the busy cores alone cause.
 pub(super) fn catch_up(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>> {
     let prepare = |rig| {
         let topic = Topic::create(rig, 1, &[])?;
         topic.fill(1024, if bench.quick { 64 } else { 512 } * MIB)?;
         Ok((topic.ends()?, topic))
     };
-    bench.row("catch-up consumer beside a producer", rigs, prepare, |rig, (ends, topic), time| {
-        let mut producers = Shape::usual(1, Template::of(1, 1024)).connect(topic)?;
+    let topics = rigs.iter().map(prepare).collect::<Result<Vec<_>>>()?;
+    let (shape, floor) = (Shape::usual(1, Template::of(1, 1024)), Floor::start()?);
+    beside_floor(bench, rigs, "catch-up consumer beside a producer", |side, time| {
+        let (ends, topic) = &topics[side.min(topics.len() - 1)];
+        let mut producers =
+            if side < topics.len() { shape.connect(topic)? } else { shape.connect_to_floor(&floor)? };
+        let rig = topic.rig;
         let (mut client, dir, mut work) =
             (topic.leader()?, rig.node(1).partition_dir(&topic.name, 0)?, Work::default());
         host::evict(&dir)?;
