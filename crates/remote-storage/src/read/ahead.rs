@@ -80,7 +80,7 @@ impl Reader {
             let after = window.saturating_sub(size);
             match self.layouts.peek(segment.id) {
                 Some(layout) => self.prefetch_blocks(segment.id, &layout, 0, &mut window),
-                None if self.layouts.prefetch(segment.id, || self.load_layout(segment, window)) => {}
+                None if self.layouts.prefetch(vec![(segment.id, self.load_layout(segment, window))]) => {}
                 None => break,
             }
             window = window.min(after);
@@ -133,8 +133,8 @@ impl Reader {
             _ => self.load_run(layout, run),
         };
         let cost: usize = loads.iter().map(|load| load.cost).sum();
-        let start =
-            |(span, load): (&Span, _)| self.data.prefetch(DataKey::Block { id, start: span.start }, || load);
-        cost <= self.data.prepare_scan(self.data.budget.limit / 4) && run.iter().zip(loads).all(start)
+        let keys = run.iter().map(|span| DataKey::Block { id, start: span.start });
+        cost <= self.data.prepare_scan(self.data.budget.limit / 4)
+            && self.data.prefetch(keys.zip(loads).collect())
     }
 }

@@ -166,22 +166,30 @@ impl<K: Copy + Eq + Hash + Send + Sync + 'static, V: Clone + Send + Sync + 'stat
         Poll::Pending
     }
 
-    /// Starts to load a value that will probably be needed. Returns false if there is no memory for it.
-    pub(super) fn prefetch(self: &Arc<Self>, key: K, load: impl FnOnce() -> Load<V>) -> bool {
+    /// Starts to load values that will probably be needed. They may share a request, so either all loads start or none does.
+    /// Returns false if there is no memory for them.
+    pub(super) fn prefetch(self: &Arc<Self>, loads: Vec<(K, Load<V>)>) -> bool {
         let mut state = self.state.lock();
-        if state.entries.contains_key(&key) {
+        if loads.is_empty() || loads.iter().any(|(key, _)| state.entries.contains_key(key)) {
             return true;
         }
         if state.queued > 0 || state.loads >= MAX_LOADS / 2 {
             return false;
         }
-        let Load { cost, run } = load();
-        let Some(charge) = self.reserve(&mut state, cost, false) else { return false };
-        state.entries.insert(key, Entry::Loading { wakers: Vec::new(), last_poll: None, cost });
-        state.loads += 1;
+        // `reserve` adds the size of one entry.
+        let total = loads.iter().map(|(_, load)| load.cost + ENTRY_BYTES).sum::<usize>() - ENTRY_BYTES;
+        let Some(mut reserved) = self.reserve(&mut state, total, false) else { return false };
+        for (key, load) in &loads {
+            state
+                .entries
+                .insert(*key, Entry::Loading { wakers: Vec::new(), last_poll: None, cost: load.cost });
+        }
+        state.loads += loads.len();
         drop(state);
-        let cache = self.clone();
-        self.runtime.spawn(async move { cache.run(key, run, charge).await });
+        for (key, Load { cost, run }) in loads {
+            let (cache, charge) = (self.clone(), reserved.split(cost + ENTRY_BYTES));
+            self.runtime.spawn(async move { cache.run(key, run, charge).await });
+        }
         true
     }
 
@@ -351,4 +359,20 @@ fn evict<K: Copy + Eq + Hash, V>(
         }
     }
     keys.iter().for_each(|key| drop(state.entries.remove(key)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn loads_that_share_a_request_start_together_or_not_at_all() {
+        let cache = Cache::<u8, ()>::new(10 * ENTRY_BYTES, usize::MAX / 2, Handle::current());
+        let load =
+            |key| (key, Load { cost: 2 * ENTRY_BYTES, run: Box::new(|_| Box::pin(std::future::pending())) });
+        assert!(!cache.prefetch((0..4).map(load).collect()));
+        assert_eq!((cache.loads(), cache.budget.used()), (0, 0));
+        assert!(cache.prefetch((0..3).map(load).collect()));
+        assert_eq!((cache.loads(), cache.budget.used()), (3, 9 * ENTRY_BYTES));
+    }
 }

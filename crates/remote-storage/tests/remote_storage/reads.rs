@@ -99,7 +99,6 @@ async fn a_load_outlives_its_callers_and_is_shared() {
     assert_eq!(storage.stats().get_requests, 2);
 }
 
-/// Counts round trips instead of time: on this single thread, loads run only while the consumer waits.
 #[tokio::test]
 async fn a_fast_consumer_gets_several_blocks_with_each_request() {
     let (_fixture, storage) = Fixture::opened("ottla.tiered.cache.bytes=4194304");
@@ -117,6 +116,7 @@ async fn a_fast_consumer_gets_several_blocks_with_each_request() {
     assert!(stats.get_requests < 60 && stats.get_bytes < 8_300_000, "for 125 blocks: {stats:?}");
 }
 
+/// Counts round trips instead of time: on this single thread, loads run only while the consumer waits.
 #[tokio::test]
 async fn read_ahead_hides_latency_within_and_across_segments() {
     for (count, batches) in [(1, 1000), (10, 100), (125, 8)] {
