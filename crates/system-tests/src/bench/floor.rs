@@ -14,7 +14,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 
 use super::load::Load;
 use super::report::Figures;
-use crate::cluster::rig::load::Work;
+use crate::cluster::rig::load::{Template, Work};
 use crate::cluster::rig::wait_for;
 use crate::frame::{self, Bytes};
 use crate::process;
@@ -84,12 +84,12 @@ fn one(size: usize, records: u64) -> Result<(f64, f64)> {
 pub struct Consumer {
     stream: TcpStream,
     buffer: Vec<u8>,
-    records_per_batch: u64,
+    records_per_fetch: u64,
 }
 
 impl Consumer {
-    /// Writes this many bytes in full batches, which the server then has in its page cache.
-    pub fn new(floor: &Floor, bytes: u64, records_per_batch: u64) -> Result<Consumer> {
+    /// Writes this many bytes, which the server then has in its page cache. They count as batches of the template.
+    pub fn new(floor: &Floor, bytes: u64, template: &Template) -> Result<Consumer> {
         let mut stream = TcpStream::connect(("127.0.0.1", floor.port))?;
         stream.set_nodelay(true)?;
         let frame = frame::framed(&[7; BATCH]);
@@ -97,16 +97,16 @@ impl Consumer {
             stream.write_all(&frame)?;
             stream.read_exact(&mut [0; ANSWER])?;
         }
-        Ok(Consumer { stream, buffer: vec![0; FETCH_BYTES], records_per_batch })
+        let records_per_fetch = FETCH_BYTES as u64 * template.records / template.size() as u64;
+        Ok(Consumer { stream, buffer: vec![0; FETCH_BYTES], records_per_fetch })
     }
 
     pub fn consume(&mut self, deadline: Instant) -> Result<Work> {
-        let records = (FETCH_BYTES / BATCH) as u64 * self.records_per_batch;
         let mut work = Work::default();
         while Instant::now() < deadline {
             self.stream.write_all(&frame::framed(&[]))?;
             self.stream.read_exact(&mut self.buffer)?;
-            work += Work { requests: 1, records, bytes: FETCH_BYTES as u64 };
+            work += Work { requests: 1, records: self.records_per_fetch, bytes: FETCH_BYTES as u64 };
         }
         Ok(work)
     }

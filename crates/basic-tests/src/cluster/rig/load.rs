@@ -73,6 +73,11 @@ impl Template {
         Arc::new(Template { bytes, records, crc_changes })
     }
 
+    /// Returns the size of the batch in bytes.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Overwrites bytes of a copy's producer id or sequence number, and updates its checksum.
     fn patch(&self, batch: &mut [u8], at: usize, bytes: [u8; 4]) {
         let mut crc = u32::from_be_bytes([batch[CRC], batch[CRC + 1], batch[CRC + 2], batch[CRC + 3]]);

@@ -131,8 +131,9 @@ fn beside_floor(
     if let ([.., ottla, floor], true) = (&runs[..], has_floor) {
         let title = format!("{title}, Ottla against the bare loop");
         let contrasts = compare(Table::Contrast, &title, [floor, ottla], &bench.method());
-        comparisons
-            .extend(contrasts.into_iter().filter(|contrast| !contrast.name.contains("per broker core")));
+        // A catch-up consumer reads from Ottla on both sides.
+        let is_wanted = |name: &str| !name.contains("per broker core") && !name.contains(": consumer ");
+        comparisons.extend(contrasts.into_iter().filter(|contrast| is_wanted(&contrast.name)));
     }
     Ok(comparisons)
 }
@@ -191,7 +192,7 @@ pub(super) fn consume_cached(bench: &Bench, rigs: &[Rig], size: usize) -> Result
     };
     let topics = rigs.iter().map(prepare).collect::<Result<Vec<_>>>()?;
     let floor = Floor::start()?;
-    let mut floor_consumer = Consumer::new(&floor, bytes, Template::full(size).records)?;
+    let mut floor_consumer = Consumer::new(&floor, bytes, &Template::full(size))?;
     beside_floor(bench, rigs, &format!("consume {}", label(size)), |side, time| {
         let (work, cost) = match topics.get(side) {
             Some(topic) => {
@@ -210,7 +211,7 @@ pub(super) fn consume_cached(bench: &Bench, rigs: &[Rig], size: usize) -> Result
     })
 }
 
-/// Each of 16 groups commits one offset after the other, on a thread of its own.
+/// Each of 16 groups commits one offset after the other.
 pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>> {
     const GROUPS: usize = 16;
     let prepare = |rig| {
@@ -225,28 +226,40 @@ pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>
                 Ok((group.clone(), client))
             })
         };
-        Ok(((0..GROUPS).map(connect).collect::<Result<Vec<_>>>()?, topic))
+        let mut groups = (0..GROUPS).map(connect).collect::<Result<Vec<_>>>()?;
+        // The cluster's warm-up has not used the group coordinator.
+        let start = Instant::now();
+        loop {
+            let (_, cost) =
+                measure(&rig.pids()?, || commit_for(&mut groups, &topic.name, bench.seconds / 2))?;
+            if cost.compiler < cost.elapsed / 10.0 || start.elapsed() > bench.warm {
+                return Ok((groups, topic));
+            }
+        }
     };
     bench.row("offset commits of 16 groups", rigs, prepare, |rig, (groups, topic), time| {
-        let deadline = Instant::now() + time;
-        let commit = |(group, client): &mut (String, Client)| {
-            let mut latencies = Vec::new();
-            while let Some(start) = Some(Instant::now()).filter(|now| *now < deadline) {
-                client.commit(group, &topic.name, latencies.len() as i64)?;
-                latencies.push(start.elapsed().as_secs_f64() * 1e3);
-            }
-            Ok(latencies)
-        };
-        let (latencies, cost) = measure(&rig.pids()?, || {
-            thread::scope(|scope| {
-                let threads: Vec<_> = groups.iter_mut().map(|group| scope.spawn(|| commit(group))).collect();
-                let joined =
-                    threads.into_iter().map(|it| it.join().map_err(|_| anyhow!("a group panicked"))?);
-                Ok(joined.collect::<Result<Vec<_>>>()?.concat())
-            })
-        })?;
+        let (latencies, cost) = measure(&rig.pids()?, || commit_for(groups, &topic.name, time))?;
         let work = Work { records: latencies.len() as u64, ..Work::default() };
         Ok(Run::default().with_throughput("", work, cost).with_latency("", &[99.0], latencies))
+    })
+}
+
+/// Commits offsets of each group on a thread of its own, and returns the latencies in milliseconds.
+fn commit_for(groups: &mut [(String, Client)], topic: &str, time: Duration) -> Result<Vec<f64>> {
+    let deadline = Instant::now() + time;
+    let commit = |(group, client): &mut (String, Client)| {
+        let mut latencies = Vec::new();
+        while Instant::now() < deadline {
+            let start = Instant::now();
+            client.commit(group, topic, latencies.len() as i64)?;
+            latencies.push(start.elapsed().as_secs_f64() * 1e3);
+        }
+        Ok(latencies)
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> = groups.iter_mut().map(|group| scope.spawn(|| commit(group))).collect();
+        let joined = threads.into_iter().map(|it| it.join().map_err(|_| anyhow!("a group panicked"))?);
+        Ok(joined.collect::<Result<Vec<_>>>()?.concat())
     })
 }
 
