@@ -22,7 +22,7 @@ use crate::disaster::workload::{self, CLIENTS, PIPELINE, TRANSFERS, Workload};
 use crate::frame::Bytes;
 use crate::machine::Need;
 use crate::programs::{Program, librdkafka_member, until};
-use crate::releases::{self, FORMAT_3 as PREVIOUS};
+use crate::releases::{self, FORMAT_4 as PREVIOUS};
 use crate::server::{CLUSTER, SCRAM, System, binary, free_ports};
 use crate::tally::Tally;
 
@@ -49,12 +49,12 @@ const SETTINGS: &[(&str, &str)] = &[
 /// Runs the group `upgrade`.
 pub fn run(tally: &mut Tally, _: System) {
     interfaces::run(tally);
-    tally.check("a busy cluster of 136d9fea is upgraded node by node, and rolled back", || {
+    tally.check("a busy cluster of 8cff6c9a is upgraded node by node, and rolled back", || {
         let mut lab = Lab::new("upgrade/rolling")?;
         lab.is_tiered = true;
         lab.run(rolling)
     });
-    tally.check("136d9fea is backed up and mirrored, and serves both copies after a rollback", || {
+    tally.check("8cff6c9a is backed up and mirrored, and serves both copies after a rollback", || {
         Lab::new("upgrade/copies")?.run(copies)
     });
 }
@@ -253,7 +253,7 @@ impl Cluster {
     }
 }
 
-/// Makes the leader compact `__remote_log_metadata`, which the previous release never does, but must read.
+/// Makes the leader compact `__remote_log_metadata`, which the previous release must read after the rollback.
 fn compact_remote_metadata(nodes: &Nodes) -> Result<()> {
     const TOPIC: &str = "__remote_log_metadata";
     // Readers skip records without a value.
