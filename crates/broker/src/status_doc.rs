@@ -1,4 +1,4 @@
-//! Generates the API table in `docs/STATUS.md` from the dispatch table, so that the two cannot disagree.
+//! Generates the API table in `docs/COMPATIBILITY.md` from the dispatch table, so that the two cannot disagree.
 //!
 //! `UPDATE_DOCS=1 cargo test -p ottla-broker status_doc` regenerates it.
 
@@ -56,16 +56,16 @@ mod tests {
 
     #[test]
     fn status_doc_has_the_dispatch_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/STATUS.md");
-        let text = std::fs::read_to_string(path).expect("docs/STATUS.md is there");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/COMPATIBILITY.md");
+        let text = std::fs::read_to_string(path).expect("docs/COMPATIBILITY.md is there");
         let (head, rest) = text.split_once(BEGIN).expect("the mark in front of the table");
         let (block, tail) = rest.split_once(END).expect("the mark behind the table");
         let table = table();
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, format!("{head}{BEGIN}{table}{END}{tail}"))
-                .expect("docs/STATUS.md can be written");
+                .expect("docs/COMPATIBILITY.md can be written");
         } else {
-            assert!(block == table, "docs/STATUS.md is not what is served; UPDATE_DOCS=1 writes:\n{table}");
+            assert!(block == table, "docs/COMPATIBILITY.md is not what is served; UPDATE_DOCS=1 writes:\n{table}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! Run `cargo run -p ottla-config --example keys [-- --summary]`.
 //!
 //! The `status_doc` test compares this output with `docs/CONFIGURATION.md` and the summary in
-//! `docs/STATUS.md`.
+//! `docs/COMPATIBILITY.md`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

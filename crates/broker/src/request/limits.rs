@@ -1,4 +1,4 @@
-//! Limits that keep a small request from forcing a large allocation or a long computation. `docs/STATUS.md` lists them.
+//! Limits that keep a small request from forcing a large allocation or a long computation. `docs/COMPATIBILITY.md` lists them.
 
 use super::Call;
 use crate::reply::CloseReason;

@@ -32,5 +32,5 @@ fn the_reference_is_the_table() {
 
 #[test]
 fn the_status_page_counts_the_keys() {
-    check("STATUS.md", &keys_doc::summary());
+    check("COMPATIBILITY.md", &keys_doc::summary());
 }
