@@ -1,7 +1,7 @@
 //! The invariants of one replica, asserted in release builds too.
 //!
 //! A violation is a bug in this crate or its caller; invalid input from peers is rejected earlier. Continuing
-//! would lose records, so the process panics with the invariant's name, which `docs/INVARIANTS.md` lists.
+//! would lose records, so the process panics with the invariant's name.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
