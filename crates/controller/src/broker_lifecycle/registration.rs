@@ -98,8 +98,8 @@ impl Registering {
         }
         if self.last_duplicate_ms.replace(now_ms).is_none() {
             info!(
-                "[BrokerLifecycleManager id={id}] {why}; waiting, because the session of this broker's previous \
-                 incarnation can last for {session_ms} ms"
+                "[BrokerLifecycleManager id={id}] node id {id} is still registered; waiting, because the session of \
+                 this broker's previous incarnation can last for {session_ms} ms"
             );
         }
         Ok(BACKOFF_MS)
