@@ -4,7 +4,6 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
@@ -192,7 +191,7 @@ impl Connection {
         }
         let mut left = FETCH_BYTES;
         while left > 0 {
-            let sent = ottla_platform::send_file(stream.as_fd(), &self.file, self.read_position, left)?;
+            let sent = sendfile(stream, &self.file, self.read_position, left)?;
             ensure!(sent > 0, "the file is shorter than one response");
             self.read_position += sent as u64;
             left -= sent;
@@ -246,4 +245,14 @@ pub fn serve(port_file: &str, data: &str) -> Result<()> {
             return Ok(());
         }
     }
+}
+
+#[cfg(target_os = "linux")]
+fn sendfile(stream: &TcpStream, file: &File, mut position: u64, length: usize) -> Result<usize> {
+    Ok(rustix::fs::sendfile(stream, file, Some(&mut position), length)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn sendfile(_stream: &TcpStream, _file: &File, _position: u64, _length: usize) -> Result<usize> {
+    anyhow::bail!("the bare loop of consuming needs Linux")
 }
