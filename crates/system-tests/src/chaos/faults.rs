@@ -10,14 +10,14 @@ use ottla_local_cluster::Process;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
+use super::files;
 use super::history::Exposure;
 use super::node::{BROKER_PORT, CONTROLLER_PORT, Node, TIMEOUT, execute};
 use super::round::{Cluster, wait_until};
 use super::schedule::{Fault, NODES, Random, Step, Traffic, VOTERS};
-use super::state_files;
 use crate::cluster::rig::host;
 use crate::cluster::wire::View;
-use crate::process;
+use crate::{process, server};
 
 /// A connection that has received no more than this has carried no requests beyond its handshake.
 const IDLE_BYTES: u64 = 400;
@@ -103,15 +103,22 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             freeze(node)?;
             cluster.client.call("stall 5000").map(drop)
         }
-        Fault::LoseStateFile { node, kill, seed } => {
+        Fault::DamageFile { node, kill, is_segment, seed } => {
             let node = cluster.node(node);
             let partitions = node.view().unwrap_or_default().partitions.into_iter();
             let led = partitions.filter(|(_, partition)| partition.replicas.first() == Some(&node.id));
             let led: Vec<String> = led.map(|((topic, index), _)| format!("{topic}-{index}")).collect();
             if kill { node.kill() } else { cluster.spare(node.id, || node.stop()) }?;
-            cluster.note(&format!("{} of node {}", state_files::damage(&node.data(), &led, seed)?, node.id));
+            let damage = if is_segment { files::damage_segment } else { files::damage_state };
+            cluster.note(&format!("{} of node {}", damage(&node.data(), &led, seed)?, node.id));
             hold();
-            node.start()
+            node.start()?;
+            if is_segment {
+                // Clients may meet the damage first.
+                hold();
+                wait_until_repaired(node)?;
+            }
+            Ok(())
         }
         Fault::ExhaustDescriptors(id) => {
             let prlimit = |arguments: &[&str]| {
@@ -173,6 +180,17 @@ fn wait_until_serving(node: &Node, mut each_poll: impl FnMut()) -> Result<()> {
         each_poll();
         let serves = node.view().is_ok_and(|view| view.brokers.contains_key(&node.id));
         Ok((!serves).then(|| "it is not in its own Metadata response".to_owned()))
+    })
+}
+
+/// Has the brokers read and compare all replicas, as the scrub would take longer than a round. The guarantee covers the next
+/// storage fault only after the repair.
+fn wait_until_repaired(node: &Node) -> Result<()> {
+    wait_until_serving(node, || ())?;
+    wait_until("the repair of every replica", || {
+        let mut check = Command::new(server::binary());
+        let checked = process::checked(check.args(["check", "-b", &node.address.to_string()]), TIMEOUT);
+        Ok(checked.err().map(|error| format!("{error:#}")))
     })
 }
 

@@ -5,6 +5,7 @@
 
 mod client;
 mod faults;
+mod files;
 mod history;
 mod node;
 mod recovery;
@@ -12,7 +13,6 @@ mod replicas;
 mod round;
 mod sandbox;
 mod schedule;
-mod state_files;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

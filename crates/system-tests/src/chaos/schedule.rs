@@ -9,7 +9,7 @@
 //! * Beside a node that loses data, no other node crashes. A crashed broker leaves the eligible leader replicas even if
 //!   its log is complete, and the last known leader, which is then elected, could be the one that lost data.
 //! * Two nodes lose power together only in an episode of their own; see `faults::double_power_loss`.
-//! * A node that loses a state file has no other fault beside it, so two in-sync replicas have what it has lost.
+//! * A node with a damaged file has no other fault beside it, so two in-sync replicas have what it has lost.
 //! * In a round that flushes every record, power loss destroys no acknowledged data and counts as a crash.
 
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub const NODES: [i32; 4] = [1, 2, 3, 4];
 pub const VOTERS: [i32; 3] = [1, 2, 3];
 
 /// The names of the kinds of faults.
-pub const KINDS: [&str; 19] = [
+pub const KINDS: [&str; 20] = [
     "kill",
     "pause",
     "controlled-shutdown",
@@ -38,6 +38,7 @@ pub const KINDS: [&str; 19] = [
     "full-disk",
     "disk-wipe",
     "lost-state-file",
+    "damaged-segment",
     "no-descriptors",
     "rolling-restart",
     "reassignment",
@@ -142,9 +143,11 @@ pub enum Fault {
     },
     Wipe(i32),
     /// The node is killed or shut down, and restarts with one file, chosen by `seed`, missing or damaged.
-    LoseStateFile {
+    DamageFile {
         node: i32,
         kill: bool,
+        /// Whether the file has records, or state that is kept beside them.
+        is_segment: bool,
         seed: u64,
     },
     /// The node can open no file and no connection.
@@ -179,7 +182,8 @@ impl Fault {
             Fault::Store(_) => "store-fault",
             Fault::ResetControllerConnections => "controller-reset",
             Fault::FreezeDiskLong { .. } => "long-frozen-disk",
-            Fault::LoseStateFile { .. } => "lost-state-file",
+            Fault::DamageFile { is_segment: false, .. } => "lost-state-file",
+            Fault::DamageFile { is_segment: true, .. } => "damaged-segment",
             Fault::ExhaustDescriptors(_) => "no-descriptors",
         }
     }
@@ -193,7 +197,7 @@ impl Fault {
             | Fault::DoublePowerLoss { .. }
             | Fault::Wipe(_)
             | Fault::FullDisk { kill: true, .. }
-            | Fault::LoseStateFile { kill: true, .. } => self.nodes(),
+            | Fault::DamageFile { kill: true, .. } => self.nodes(),
             _ => Vec::new(),
         }
     }
@@ -201,7 +205,7 @@ impl Fault {
     /// The nodes that this fault ends with a controlled shutdown.
     pub fn stops(&self) -> Vec<i32> {
         match self {
-            Fault::Stop { node, .. } | Fault::LoseStateFile { node, kill: false, .. } => vec![*node],
+            Fault::Stop { node, .. } | Fault::DamageFile { node, kill: false, .. } => vec![*node],
             Fault::RollingRestart(order) => order.to_vec(),
             _ => Vec::new(),
         }
@@ -235,7 +239,7 @@ impl Fault {
             | Fault::FreezeDisk(node)
             | Fault::FreezeDiskLong { node, .. }
             | Fault::FullDisk { node, .. }
-            | Fault::LoseStateFile { node, .. }
+            | Fault::DamageFile { node, .. }
             | Fault::ExhaustDescriptors(node)
             | Fault::Wipe(node) => vec![node],
             Fault::DoublePowerLoss { nodes, .. } => nodes.to_vec(),
@@ -297,11 +301,16 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
         5 => (Fault::RollingRestart(nodes), true),
         6..8 => (Fault::Wipe(nodes[0]), false),
         8..14 => (power_loss(random, nodes[0]), flush),
-        14..18 => {
-            let lose =
-                Fault::LoseStateFile { node: nodes[0], kill: random.one_in(2), seed: random.next() >> 32 };
+        choice @ 14..18 => {
+            let is_segment = choice >= 16;
+            let damage = Fault::DamageFile {
+                node: nodes[0],
+                kill: random.one_in(2),
+                is_segment,
+                seed: random.next() >> 32,
+            };
             let reassign = Fault::Reassign { seed: random.next() >> 32 };
-            return vec![step(random, lose), step(random, reassign)];
+            return vec![step(random, damage), step(random, reassign)];
         }
         18 => (Fault::FreezeDiskLong { node: nodes[0], keeps_leaderships: !random.one_in(3) }, true),
         _ => (Fault::Kill(nodes[0]), true),
@@ -441,7 +450,7 @@ mod tests {
                 assert!(lossy == 0 || crashes == 1, "{episode:?}");
                 let double = count(&|fault| matches!(fault, Fault::DoublePowerLoss { .. }));
                 assert!(double == 0 || episode.len() == 1, "{episode:?}");
-                let lost_files = count(&|fault| matches!(fault, Fault::LoseStateFile { .. }));
+                let lost_files = count(&|fault| matches!(fault, Fault::DamageFile { .. }));
                 let harmless = count(&|fault| matches!(fault, Fault::Reassign { .. } | Fault::Store(_)));
                 assert!(lost_files == 0 || harmless + 1 == episode.len(), "{episode:?}");
                 let nodes: Vec<i32> = episode.iter().flat_map(|step| step.fault.nodes()).collect();

@@ -1,9 +1,9 @@
-//! Removes or damages one file that a stopped node keeps beside its records.
+//! Removes or damages one file of a stopped node: a segment, or the state that is kept beside the segments.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::replicas::{METADATA, TIERED};
 use super::schedule::Random;
@@ -43,9 +43,9 @@ fn files(data: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Damages a file that `seed` chooses, and returns what it did. It prefers the partitions that the node will lead again
+/// Damages a state file that `seed` chooses, and returns what it did. It prefers the partitions that the node will lead again
 /// (`led`, as `TOPIC-INDEX`), and half of the time tiered ones.
-pub fn damage(data: &Path, led: &[String], seed: u64) -> Result<String> {
+pub fn damage_state(data: &Path, led: &[String], seed: u64) -> Result<String> {
     let (random, files) = (&mut Random::new(seed), files(data)?);
     let first = random.below(KINDS.len());
     for kind in KINDS.iter().cycle().skip(first).take(KINDS.len()) {
@@ -80,4 +80,36 @@ pub fn damage(data: &Path, led: &[String], seed: u64) -> Result<String> {
         return Ok(format!("{action} {file}"));
     }
     anyhow::bail!("{} has no state file", data.display())
+}
+
+/// Damages a segment that `seed` chooses, and returns what it did. It prefers the partitions in `led`, as [`damage_state`] does.
+pub fn damage_segment(data: &Path, led: &[String], seed: u64) -> Result<String> {
+    let (random, mut segments) = (&mut Random::new(seed), files(data)?);
+    let has_records = |file: &Path| fs::metadata(data.join(file)).is_ok_and(|it| it.len() > 0);
+    segments.retain(|file| file.extension().is_some_and(|it| it == "log") && has_records(file));
+    let is_led = |file: &PathBuf| led.iter().any(|partition| file.starts_with(partition));
+    if segments.iter().any(is_led) {
+        segments.retain(is_led);
+    }
+    ensure!(!segments.is_empty(), "{} has no segment with records", data.display());
+    let file = &segments[random.below(segments.len())];
+    let path = data.join(file);
+    let mut contents = fs::read(&path)?;
+    let position = random.below(contents.len());
+    let action = match random.below(3) {
+        0 => {
+            fs::remove_file(path)?;
+            return Ok(format!("removed {}", file.display()));
+        }
+        1 => {
+            contents.truncate(position);
+            "truncated"
+        }
+        _ => {
+            contents[position..].iter_mut().take(512).for_each(|byte| *byte = random.next() as u8);
+            "overwrote"
+        }
+    };
+    fs::write(path, contents)?;
+    Ok(format!("{action} {} at position {position}", file.display()))
 }
