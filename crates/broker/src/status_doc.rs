@@ -65,7 +65,10 @@ mod tests {
             std::fs::write(path, format!("{head}{BEGIN}{table}{END}{tail}"))
                 .expect("docs/COMPATIBILITY.md can be written");
         } else {
-            assert!(block == table, "docs/COMPATIBILITY.md is not what is served; UPDATE_DOCS=1 writes:\n{table}");
+            assert!(
+                block == table,
+                "docs/COMPATIBILITY.md is not what is served; UPDATE_DOCS=1 writes:\n{table}"
+            );
         }
     }
 }
