@@ -264,7 +264,7 @@ mod tests {
         let is_missing = |kind: &&str| steps.iter().all(|step| step.fault.kind() != *kind);
         assert_eq!(
             KINDS.into_iter().filter(is_missing).collect::<Vec<_>>(),
-            ["double-power-loss", "stalled-fsync", "rolling-restart"]
+            ["double-power-loss", "stalled-fsync", "damaged-segment", "rolling-restart"]
         );
     }
 

@@ -302,7 +302,7 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
         6..8 => (Fault::Wipe(nodes[0]), false),
         8..14 => (power_loss(random, nodes[0]), flush),
         choice @ 14..18 => {
-            let is_segment = choice >= 16;
+            let is_segment = choice < 16;
             let damage = Fault::DamageFile {
                 node: nodes[0],
                 kill: random.one_in(2),
