@@ -464,7 +464,7 @@ pub const MUTANTS: &[Mutant] = &[
     in_tiered(
         "tier-deletes-unreferenced",
         "tiering: segments outside the leader's history are deleted at once",
-        400,
+        2000,
     ),
     in_tiered(
         "tier-gap-raises-start",
