@@ -100,6 +100,10 @@ fn transcript(api: Api) -> Result<Vec<(&'static str, String)>> {
             // Later releases of Confluent's registry add members, which clients treat as optional.
             summary = json!({"id": summary["id"]});
         }
+        if let Some(members) = summary.as_object_mut().filter(|_| path.starts_with("/schemas/ids/")) {
+            // They also name a subject and a version that use the ID.
+            members.retain(|name, _| name != "subject" && name != "version");
+        }
         if let Some(id) = summary.get_mut("id") {
             if !ids.contains(id) {
                 ids.push(id.clone());

@@ -259,9 +259,9 @@ fn numbers(line: &str) -> String {
         while chars.next_if(|c| c.is_ascii_digit() || *c == '.').is_some() {}
         out.push_str("{number}");
     }
-    // Column widths depend on the numbers. An average without samples is `NaN`.
+    // Column widths depend on the numbers. An average without samples is `NaN`, and a rate over 0 ms is `Infinity`.
     let words = out.split_whitespace().map(|word| if word == "NaN" { "{number}" } else { word });
-    words.collect::<Vec<_>>().join(" ")
+    words.collect::<Vec<_>>().join(" ").replace("Infinity", "{number}")
 }
 
 #[cfg(test)]
