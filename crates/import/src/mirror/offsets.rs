@@ -29,7 +29,7 @@ pub struct OffsetSync {
     lowering: BTreeMap<String, String>,
 }
 
-/// Lists up to [`MAX_NAMED`] names.
+/// Lists the first few names.
 pub fn some_of<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let mut names = names.into_iter();
     let shown: Vec<&str> = names.by_ref().take(MAX_NAMED).map(String::as_str).collect();
