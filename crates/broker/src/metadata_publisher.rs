@@ -13,6 +13,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_controller::{LocalBroker, LocalRole};
+use ottla_metadata::decide::awaits_log_end;
 use ottla_metadata::delta::LocalPartition;
 use ottla_metadata::image::Broker;
 use ottla_metadata::image::config::{BROKER, CLIENT_METRICS, GROUP, TOPIC, is_cluster_state};
@@ -147,6 +148,9 @@ impl BrokerMetadataPublisher {
             self.metadata.withhold(&image)
         } else {
             self.metadata.show(image)
+        }
+        if delta.partition_changes().filter_map(|it| it.after).any(|it| awaits_log_end(it, me.id)) {
+            self.logs.controller.report_log_ends();
         }
         if !gone.is_empty() {
             self.topics_deleted(gone);

@@ -199,9 +199,16 @@ impl<A> QuorumController<A> {
                 && let Some(topic) = self.controller.image().topics.by_id(change.topic_id)
             {
                 self.unclean_elections += 1;
+                // Only an election that has compared logs keeps the other candidates on record.
+                let outcome = match change.last_known_elr.as_deref() {
+                    Some([_, ..]) => {
+                        "; it has the best log of the last in-sync replicas, which have all crashed; committed records are \
+                         lost only if all of them have lost data"
+                    }
+                    _ => ", and committed records that it lacks are lost",
+                };
                 warn!(
-                    "[QuorumController id={}] unclean leader election for {}-{}: broker {} becomes the leader, and \
-                     committed records that it lacks are lost",
+                    "[QuorumController id={}] unclean leader election for {}-{}: broker {} becomes the leader{outcome}",
                     self.id(),
                     topic.name,
                     change.partition_id,

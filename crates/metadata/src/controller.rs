@@ -15,13 +15,14 @@ use ottla_protocol::messages::broker_registration_response::BrokerRegistrationRe
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_response::ElectLeadersResponse;
 use ottla_protocol::messages::{
-    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
+    AlterPartitionRequest, AlterPartitionResponse, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest,
+    DeleteAclsResponse,
 };
 use ottla_protocol::metadata_records::MetadataRecord;
 
 use crate::decide::{
     AclIndex, Bootstrap, ConfigRules, Decision, MAX_RECORDS_PER_BATCH, Record, RegistrationContext, Sessions,
-    Settings, View, activation,
+    Settings, View, activation, is_log_end_report,
 };
 use crate::delta::{Changes, LoadError, replay};
 use crate::error::MetadataError;
@@ -346,6 +347,19 @@ impl Controller {
     pub fn fence_lost_broker(&mut self, id: i32, epoch: i64) -> Decision<bool> {
         let (view, sessions, _) = self.active();
         view.fence_lost_broker(sessions, id, epoch)
+    }
+
+    /// Active: handles AlterPartition, which may also be a [report of log ends](crate::decide::log_end_report).
+    pub fn alter_partition(
+        &mut self,
+        request: &AlterPartitionRequest,
+        request_version: i16,
+    ) -> Decision<AlterPartitionResponse> {
+        let (view, sessions, _) = self.active();
+        match is_log_end_report(request) {
+            true => view.report_log_ends(request, sessions),
+            false => view.alter_partition(request, request_version),
+        }
     }
 
     /// Active: handles ElectLeaders.

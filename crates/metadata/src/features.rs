@@ -13,6 +13,9 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 pub const IMPORT: &str = "ottla.import";
 /// The levels of [`IMPORT`] that this node registers. Level 0 lets an Apache Kafka controller accept the registration.
 pub const IMPORT_LEVELS: LevelRange = LevelRange { min: 0, max: 1 };
+/// Marks a node that takes part in [elections by log end](crate::decide::log_end_report). Like [`IMPORT`], it is registered with the
+/// levels 0 and 1, and never finalized.
+pub const LOG_COMPARISON: &str = "ottla.log.comparison";
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
@@ -310,7 +313,7 @@ pub fn supported_by(offer: FeatureSet) -> BTreeMap<String, LevelRange> {
     names.map(|name| (name.to_owned(), offer.range(name))).collect_btree()
 }
 
-/// Returns [`supported`] and [`IMPORT`] in the form of a BrokerRegistration request.
+/// Returns [`supported`], [`IMPORT`] and [`LOG_COMPARISON`] in the form of a BrokerRegistration request.
 pub fn registered() -> Vec<broker_registration_request::Feature> {
     registered_by(FeatureSet::Finished)
 }
@@ -322,7 +325,9 @@ pub fn registered_by(offer: FeatureSet) -> Vec<broker_registration_request::Feat
         min_supported_version: range.min,
         max_supported_version: range.max,
     };
-    supported_by(offer).into_iter().chain([(IMPORT.to_owned(), IMPORT_LEVELS)]).map(feature).collect()
+    let own =
+        [(IMPORT.to_owned(), IMPORT_LEVELS), (LOG_COMPARISON.to_owned(), LevelRange { min: 0, max: 1 })];
+    supported_by(offer).into_iter().chain(own).map(feature).collect()
 }
 
 /// The range this node supports of one feature; unknown features are off.

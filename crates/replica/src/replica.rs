@@ -105,6 +105,14 @@ impl Replica {
         self.leader_epoch
     }
 
+    /// Returns the leader epoch of the last record, if it is known, and the log end offset, for an election that compares the
+    /// replicas' logs. Returns `None` once the replica is closed.
+    #[must_use]
+    pub fn log_end_for_election(&self) -> Option<(Option<i32>, i64)> {
+        let log = self.log.as_ref()?;
+        Some((log.epoch_at(log.log_end() - 1), log.log_end()))
+    }
+
     /// Returns the leader state if this replica is the leader.
     #[must_use]
     pub fn leader(&self) -> Option<&Leader> {

@@ -237,6 +237,11 @@ pub const MUTANTS: &[Mutant] = &[
         "metadata: a broker that may have lost records stays in the ELR",
         400,
     ),
+    in_cluster(
+        "logs-not-compared",
+        "metadata: the last leader is elected after a crash of all replicas, although it has lost records",
+        2000,
+    ),
     in_cluster("every-stop-is-clean", "metadata: an unclean shutdown is treated as clean", 400),
     in_cluster(
         "anybody-is-elected",

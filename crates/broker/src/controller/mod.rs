@@ -31,6 +31,7 @@ mod heartbeats;
 mod internal_topics;
 mod lead;
 mod leader_search;
+pub(crate) mod log_ends;
 mod machine_name;
 mod metrics;
 pub(crate) mod producer_ids;
@@ -172,6 +173,8 @@ pub(crate) struct ControllerHost {
     heartbeats: heartbeats::Heartbeats,
     heartbeat_connections: broker_liveness::HeartbeatConnections,
     contacted_brokers: broker_liveness::ContactedBrokers,
+    /// Wakes the task that reports log ends.
+    log_end_awaited: tokio::sync::Notify,
     /// The advertised listeners of this node's controller.
     controllers: Vec<Listener>,
     /// The broker state for registration and heartbeats.

@@ -143,7 +143,7 @@ impl ControllerRequest for AlterPartitionRequest {
     }
 
     fn decide(&self, cx: &mut ControllerContext<'_>, origin: Origin) -> Decision<AlterPartitionResponse> {
-        cx.controller.view().alter_partition(self, origin.version)
+        cx.controller.alter_partition(self, origin.version)
     }
 
     fn failed(why: Unavailable) -> AlterPartitionResponse {

@@ -163,6 +163,7 @@ impl ControllerHost {
             heartbeats: super::heartbeats::Heartbeats::new(replicas.clone()),
             heartbeat_connections: Default::default(),
             contacted_brokers: Default::default(),
+            log_end_awaited: Default::default(),
             controllers,
             replicas: replicas.clone(),
             publisher: Mutex::new(Some((publisher, publisher_inbox))),

@@ -205,6 +205,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
         prefetcher.producer_ids.prepare(prefetcher.controller()).await;
     });
     supervise::spawn(lifecycle, "ISR task", alter_partition::run(replicas.clone(), controller.clone()));
+    supervise::spawn(lifecycle, "log end reporter", crate::controller::log_ends::run(controller.clone()));
     let remover = crate::controller::recorded_deletions::remove_outlived(controller.clone());
     supervise::spawn(lifecycle, "remover of recorded deletions", remover);
     let balancer = crate::balancer::run(replicas.clone(), controller.clone(), inter_broker.clone());

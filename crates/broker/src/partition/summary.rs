@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_log::Log;
+use ottla_metadata::decide::LogEnd;
 use ottla_replica::{FetchRead, Replica, TierHold};
 use ottla_replication::BrokerId;
 
@@ -128,6 +129,12 @@ impl Drop for PendingResignation {
 impl Partition {
     pub(super) fn update_summary(&self, state: &State) {
         self.summary.lock().update(&state.replica);
+    }
+
+    /// Returns the end of the log, unless the partition is closed or its lock is busy.
+    pub(crate) fn try_log_end(&self) -> Option<LogEnd> {
+        let (epoch, offset) = self.state.try_lock()?.replica.log_end_for_election()?;
+        Some(LogEnd { epoch, offset })
     }
 
     /// Returns the partition's metrics, or `None` once it is closed. If its lock is busy, the size and the ISR are

@@ -1,6 +1,8 @@
 //! Partition changes: leader election, ISR and ELR updates, and completion of reassignments (Kafka's
 //! `PartitionChangeBuilder`, KIP-966, KIP-455).
 
+mod last_known;
+
 use ottla_base::mutant;
 use std::collections::BTreeMap;
 
@@ -42,6 +44,7 @@ pub struct ChangeBuilder<'a> {
     adding: Vec<i32>,
     elr: Vec<i32>,
     unclean_shutdown: Option<i32>,
+    best_log: Option<i32>,
     recovery: LeaderRecovery,
     directories: BTreeMap<i32, Uuid>,
 }
@@ -74,6 +77,7 @@ impl<'a> ChangeBuilder<'a> {
             adding: partition.adding().to_vec(),
             elr: partition.elr().to_vec(),
             unclean_shutdown: None,
+            best_log: None,
             recovery: partition.recovery,
             directories: partition
                 .replicas
@@ -136,6 +140,10 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     fn is_acceptable(&self, broker: i32) -> bool {
+        (self.acceptable)(broker) && self.has_online_dir(broker)
+    }
+
+    fn has_online_dir(&self, broker: i32) -> bool {
         // A broker outside the old assignment has no directory yet, which counts as online. A replica that
         // was recreated after its directory failed may lead from its new directory.
         let before = self.partition.directory(broker).unwrap_or(crate::image::directory::UNASSIGNED);
@@ -143,7 +151,7 @@ impl<'a> ChangeBuilder<'a> {
         let is_online = |known: &std::sync::Arc<crate::image::Broker>| {
             known.has_online_dir(before) || now.is_some_and(|id| known.has_online_dir(id))
         };
-        (self.acceptable)(broker) && self.view.image.broker(broker).is_some_and(is_online)
+        self.view.image.broker(broker).is_some_and(is_online)
     }
 
     /// Returns whether the replica's log directory accepts new replicas. Brokers also report full disks as
@@ -160,47 +168,8 @@ impl<'a> ChangeBuilder<'a> {
         (eligible.contains(&broker) || mutant::is("anybody-is-elected")) && self.is_acceptable(broker)
     }
 
-    /// Returns the last known leader, if the ISR and ELR are empty and it is acceptable.
-    fn last_known_leader(&self) -> Option<i32> {
-        if !self.elr_enabled || !self.elr.is_empty() || !self.isr.is_empty() {
-            return None;
-        }
-        self.successors().first().copied().filter(|&first| self.is_acceptable(first))
-    }
-
-    /// Returns whether this change moves a replica from a lost disk to a new one.
-    fn is_emptied(&self, replica: i32) -> bool {
-        let directories = self.partition.directory(replica).zip(self.directories.get(&replica));
-        let found = self.view.image.broker(replica).zip(directories);
-        found.is_some_and(|(broker, (before, &now))| {
-            !broker.has_online_dir(before) && broker.has_online_dir(now)
-        })
-    }
-
-    /// Returns the next `last_known_elr`, whose first replica is elected once the ISR and ELR are empty. That is the last known
-    /// leader alone, until a replica gets a new disk. From then on it lists the replicas that still have their logs, because an
-    /// empty leader would make them truncate.
-    fn successors(&self) -> Vec<i32> {
-        let known = self.partition.last_known_elr();
-        let mut successors: Vec<i32> =
-            known.iter().copied().filter(|id| self.replicas.contains(id)).collect();
-        if let &[last] = known
-            && self.replicas.iter().any(|&id| self.is_emptied(id))
-        {
-            successors.clone_from(&self.replicas);
-            // The ELR has every committed record, and a replica that is being added may have none.
-            successors.sort_by_key(|id| {
-                (*id != last, !self.elr.contains(id), self.adding.contains(id), !self.is_acceptable(*id))
-            });
-        }
-        if successors.len() > 1 {
-            successors.retain(|&id| !self.is_emptied(id));
-        }
-        successors
-    }
-
     /// Elects the partition leader (Kafka's `PartitionChangeBuilder.electLeader`), trying a clean election
-    /// first. The first fallback is the last known leader (KIP-966), whatever the election type. The second,
+    /// first. The first fallback is a replica of `last_known_elr` (KIP-966), whatever the election type. The second,
     /// only with [`Election::Unclean`], is an unclean leader election of any acceptable replica. Both are
     /// reported as unclean, because they may lose committed records.
     fn elect(&self) -> Elected {
@@ -350,7 +319,7 @@ impl<'a> ChangeBuilder<'a> {
         {
             record.leader = before.leader;
         }
-        self.update_last_known_leader(&mut record);
+        self.update_last_known_elr(&mut record, unclean);
         self.set_assignment(&mut record);
         if self.recovery != before.recovery && !unclean {
             record.leader_recovery_state = self.recovery.code();
@@ -360,30 +329,6 @@ impl<'a> ChangeBuilder<'a> {
         }
         self.assert_invariants(&record, unclean);
         Some((MetadataRecord::PartitionChangeRecord(record), version.partition_record()))
-    }
-
-    fn update_last_known_leader(&self, record: &mut PartitionChangeRecord) {
-        if !self.elr_enabled {
-            // ELR has been disabled: clear the state that only it uses.
-            if !self.partition.last_known_elr().is_empty() && record.leader >= 0 {
-                record.last_known_elr = Some(Vec::new());
-            }
-            return;
-        }
-        let mut next = if record.leader >= 0 { Vec::new() } else { self.successors() };
-        if record.leader == NO_LEADER && next.is_empty() {
-            let last = Some(self.partition.leader).filter(|leader| self.replicas.contains(leader));
-            next.extend(last.or_else(|| self.fallback_leader()));
-        }
-        record.last_known_elr = Some(next).filter(|next| next[..] != *self.partition.last_known_elr());
-    }
-
-    /// Returns the replica to record as last known leader when the real one was reassigned away: one in the ISR or ELR, which may
-    /// yet return from an unclean shutdown. If no replica has every record, it is the first replica, if unclean election is allowed.
-    /// Apache Kafka adds that one to the ISR instead.
-    fn fallback_leader(&self) -> Option<i32> {
-        let is_lost = self.isr.is_empty() && self.election == Election::Unclean;
-        self.isr.first().or(self.elr.first()).or(self.replicas.first().filter(|_| is_lost)).copied()
     }
 
     fn set_assignment(&self, record: &mut PartitionChangeRecord) {

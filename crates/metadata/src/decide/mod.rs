@@ -20,6 +20,7 @@ mod elect;
 mod features;
 mod heartbeat;
 mod import;
+mod log_ends;
 mod mirrors;
 mod names;
 mod place;
@@ -41,6 +42,8 @@ pub use change::{ChangeBuilder, Election};
 pub use create_topics::CreateContext;
 pub use elect::MOVE_LEADER_ELECTION;
 pub use features::{FeatureContext, FeatureReply};
+pub(crate) use log_ends::is_report as is_log_end_report;
+pub use log_ends::{LogEnd, awaits_log_end, log_end_report};
 #[allow(deprecated)]
 pub use names::validate_topic_name;
 pub use names::{TopicNameError, check_topic_name};

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use uuid::Uuid;
 
+use super::log_ends::Report;
 use crate::image::{Broker, Image};
 
 /// The state of a broker (Kafka's `BrokerControlState`).
@@ -63,6 +64,8 @@ pub struct Sessions {
     dead: BTreeSet<(i32, i64)>,
     /// The log directories that the last heartbeats reported as cordoned.
     full: BTreeSet<(i32, Uuid)>,
+    /// Each broker's last report of its log ends.
+    pub(super) log_ends: BTreeMap<i32, Report>,
 }
 
 impl Sessions {
@@ -75,6 +78,7 @@ impl Sessions {
             suspect: BTreeSet::new(),
             dead: BTreeSet::new(),
             full: BTreeSet::new(),
+            log_ends: BTreeMap::new(),
         };
         for broker in image.brokers.values() {
             sessions.follow(broker);
@@ -180,6 +184,7 @@ impl Sessions {
     /// Removes a broker's state. Its sessions expire on their own.
     pub(crate) fn remove(&mut self, id: i32) {
         self.brokers.remove(&id);
+        self.log_ends.remove(&id);
         self.full.retain(|(broker, _)| *broker != id);
     }
 

@@ -4,6 +4,7 @@ mod acl_index;
 mod apache_log;
 mod controlled_shutdown;
 mod imports;
+mod log_ends;
 mod many_nodes;
 mod new_disks;
 mod older_releases;

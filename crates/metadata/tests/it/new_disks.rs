@@ -3,6 +3,7 @@
 use ottla_metadata::image::NO_LEADER;
 use uuid::Uuid;
 
+use crate::log_ends::report;
 use crate::many_nodes::{alter, assign_dir, reassign, registers_again};
 use crate::support::{Cluster, directory, incarnation};
 
@@ -108,7 +109,8 @@ fn the_only_replica_with_a_log_leads_whichever_new_disk_returns_first() {
             assert!(cluster.alive(id));
             assert_eq!(assign_dir(&mut cluster, id, topic_id, directory(id, 7)).error_code, 0);
         }
-        assert_eq!(cluster.state("t").0, Some(3), "{order:?}");
+        assert_eq!(report(&mut cluster, order[0], (-1, 0)), None);
+        assert_eq!(report(&mut cluster, 3, (0, 10)), Some(3), "{order:?}");
         cluster.check();
     }
 }

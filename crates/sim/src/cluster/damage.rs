@@ -148,6 +148,7 @@ impl World {
         };
         write(&disk, &path, content.as_deref());
         self.note(format_args!("{} has {} {how}", node + 1, path.display()));
+        self.note_storage_fault(node);
         self.nodes[node].damage = Some(Damage { path, original });
     }
 
@@ -166,6 +167,7 @@ impl World {
     pub(super) fn give_up_log(&mut self, node: usize, name: &PartitionDir) {
         self.note(format_args!("{} has {name} moved away", node + 1));
         self.down(node);
+        self.note_storage_fault(node);
         let stray = name.with_kind(DirKind::Stray(Uuid::from_u128(self.random.bits().into())));
         log_dir(&self.nodes[node].disk).rename_partition(name, &stray).expect("SIM: the disk works");
     }

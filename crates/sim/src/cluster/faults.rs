@@ -121,9 +121,14 @@ impl World {
         }
     }
 
+    pub(super) fn note_storage_fault(&mut self, node: usize) {
+        self.rules.registrations.storage_fault(self.nodes[node].id());
+    }
+
     pub(super) fn swap_disk(&mut self, node: usize) {
         let dir_id = Uuid::from_u128((0x3000 << 64) | u128::from(self.random.bits()));
         self.down(node);
+        self.note_storage_fault(node);
         self.nodes[node].swap_disk(dir_id);
         self.remote.lost_journal.extend(self.nodes[node].tier.wipe());
     }

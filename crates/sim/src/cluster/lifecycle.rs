@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_controller::LocalBroker;
 use ottla_log::CheckpointKind;
+use ottla_metadata::decide::{LogEnd, log_end_report};
 use ottla_metadata::image::directory::LOST;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AssignReplicasToDirsRequest;
@@ -38,6 +39,7 @@ impl World {
         self.poll_queued_appends(node);
         self.read_pipelines(node);
         self.report_directories(node);
+        self.report_log_ends(node);
         self.propose_changes(node);
         let keys: Vec<Key> = match &self.nodes[node].process {
             Some(process) => process.partitions.keys().copied().collect(),
@@ -91,6 +93,23 @@ impl World {
             AssignReplicasToDirsRequest { broker_id: id, broker_epoch: process.lifecycle.epoch, directories };
         let party = Party::Node { index: node, incarnation: self.nodes[node].incarnation };
         self.send(party, controller, NodeRequest::AssignDirs(request), Purpose::Nothing);
+    }
+
+    /// Reports the log ends that elections wait for.
+    fn report_log_ends(&mut self, node: usize) {
+        let (now, id, incarnation) = (self.now, self.nodes[node].id(), self.nodes[node].incarnation);
+        let Some(process) = self.nodes[node].process.as_mut().filter(|it| it.log_ends_at <= now) else {
+            return;
+        };
+        let log_end = |topic_id, index| match process.partitions.get(&(topic_id, index)) {
+            Some(it) => it.replica.log_end_for_election().map(|(epoch, offset)| LogEnd { epoch, offset }),
+            None => process.damaged.contains(&(topic_id, index)).then_some(LogEnd::NONE),
+        };
+        let report = log_end_report(&process.image, id, process.lifecycle.epoch, log_end);
+        let Some((report, controller)) = report.zip(process.controller()) else { return };
+        process.log_ends_at = now + BACKOFF_MS;
+        let party = Party::Node { index: node, incarnation };
+        self.send(party, controller, NodeRequest::AlterPartition(report), Purpose::Nothing);
     }
 
     fn propose_changes(&mut self, node: usize) {

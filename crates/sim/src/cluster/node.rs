@@ -153,6 +153,8 @@ pub struct Process {
     pub checkpoints: RefCell<CheckpointFiles>,
     pub unopened: Unopened,
     pub damaged: DamagedLogs,
+    /// The time from which the next report of log ends may be sent.
+    pub log_ends_at: i64,
     /// The places that reads have reported as possibly damaged.
     pub suspects: Arc<Mutex<Vec<Suspect>>>,
     pub clean: bool,
@@ -275,6 +277,7 @@ impl Node {
             checkpoints: RefCell::new(checkpoints),
             unopened,
             damaged: DamagedLogs::new(),
+            log_ends_at: 0,
             suspects,
             clean: shutdown.is_some(),
             serves: false,

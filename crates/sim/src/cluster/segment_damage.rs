@@ -122,6 +122,7 @@ impl World {
         let (how, overwritten) =
             self.damage_file(&disk, &path, &original, block).expect("SIM: the disk works");
         self.note(format_args!("{} has {} {how}", node + 1, path.display()));
+        self.note_storage_fault(node);
         let original = Rc::new(Original { bytes: original, file });
         if let Some(partition) = self.nodes[node].process.as_mut().and_then(|it| it.partitions.get_mut(&key))
         {

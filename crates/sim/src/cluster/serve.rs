@@ -337,7 +337,7 @@ fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: NodeRequest) -> Op
             controller.broker_heartbeat(&request, next_offset, now_ms).map(NodeResponse::Beat)
         }
         NodeRequest::AlterPartition(request) => {
-            controller.view().alter_partition(&request, 3).map(NodeResponse::Altered)
+            controller.alter_partition(&request, 3).map(NodeResponse::Altered)
         }
         NodeRequest::CreateTopics(request) => {
             let mut context = CreateContext { access: &|_, _| true, forwarded: false, random };

@@ -484,6 +484,7 @@ impl World {
             let reason = self.nodes[node].has_reason_to_stop();
             assert!(reason, "invariant 38 broken: node {} failed to restart: {error:#}", node + 1);
             let seed = self.random.bits();
+            self.note_storage_fault(node);
             self.nodes[node].kill(seed);
             return self.post(500, Event::Start { node });
         }
@@ -497,6 +498,9 @@ impl World {
     pub(super) fn down(&mut self, node: usize) {
         let seed = self.random.bits();
         let had_power = self.nodes[node].disk.is_on();
+        if self.nodes[node].has_reason_to_stop() {
+            self.note_storage_fault(node);
+        }
         self.nodes[node].kill(seed);
         let after = self.random.between(50, 6_000);
         self.post(after, Event::Start { node });

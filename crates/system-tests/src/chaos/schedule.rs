@@ -6,8 +6,7 @@
 //!
 //! * Faults that destroy no data combine freely, except that each node has at most one fault of its process or disk. So
 //!   a frozen disk, whose writers cannot be killed, is always thawed before its node is killed, loses power or is wiped.
-//! * Beside a node that loses data, no other node crashes. A crashed broker leaves the eligible leader replicas even if
-//!   its log is complete, and the last known leader, which is then elected, could be the one that lost data.
+//! * Beside a node that loses data, no other node crashes. The simulator and the test `damage` cover that combination.
 //! * Two nodes lose power together only in an episode of their own; see `faults::double_power_loss`.
 //! * A node with a damaged file has no other fault beside it, so two in-sync replicas have what it has lost.
 //! * In a round that flushes every record, power loss destroys no acknowledged data and counts as a crash.

@@ -58,7 +58,7 @@ pub struct Given<'a> {
 /// The history of a run that the invariants are checked against.
 pub struct Rules {
     images: images::Images,
-    registrations: registrations::Registrations,
+    pub registrations: registrations::Registrations,
     leaders: leaders::Leaders,
     pub leases: leases::Leases,
     /// The quorum epoch and the offset of each metadata batch that an offer of leaderships caused.
@@ -82,7 +82,7 @@ impl Rules {
     pub fn new(plan: &Plan) -> Rules {
         Rules {
             images: images::Images::default(),
-            registrations: registrations::Registrations::new(plan.elr, plan.unclean),
+            registrations: registrations::Registrations::new(plan),
             leaders: leaders::Leaders::default(),
             leases: leases::Leases::default(),
             offers: BTreeSet::new(),
@@ -354,14 +354,15 @@ impl Rules {
     }
 
     /// Checks a replica that may be in the ISR or ELR.
-    pub fn member(&self, id: i32, partition: &Partition, registered: bool) {
-        let (Some(history), Some(known)) =
-            (self.histories.get(&partition.key), self.registered(partition.key))
-        else {
+    pub fn member(&mut self, id: i32, partition: &Partition, registered: bool) {
+        let key = partition.key;
+        let known = self.images.newest().topics.by_id(key.0).and_then(|topic| topic.partition(key.1));
+        let (Some(history), Some(known), true) = (self.histories.get(&key), known, registered) else {
             return;
         };
-        if registered {
-            members::has_everything(id, partition, known, history);
+        members::has_everything(id, partition, known, history);
+        if partition.is_sound() {
+            self.registrations.is_whole(id, key, known);
         }
     }
 

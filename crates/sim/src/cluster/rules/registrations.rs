@@ -2,25 +2,49 @@
 //! leader epoch, ISR and ELR are disjoint subsets of the replicas, the leader is in the ISR, and no fenced
 //! broker is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::Delta;
 use ottla_metadata::image::{Image, LeaderRecovery, Partition};
 
 use super::exemptions::Exemption;
 use super::hold;
+use crate::cluster::plan::Plan;
 use crate::cluster::rpc::Key;
 
 /// The registered leader of each partition and epoch.
 pub struct Registrations {
     elr: bool,
     unclean: bool,
+    min_isr: usize,
     leaders: BTreeMap<(Key, i32), i32>,
+    /// The brokers that have had a storage fault, each with its replicas that are known to be repaired.
+    storage_faults: BTreeMap<i32, BTreeSet<Key>>,
 }
 
 impl Registrations {
-    pub fn new(elr: bool, unclean: bool) -> Registrations {
-        Registrations { elr, unclean, leaders: BTreeMap::new() }
+    pub fn new(plan: &Plan) -> Registrations {
+        let (elr, unclean, min_isr) = (plan.elr, plan.unclean, plan.min_isr);
+        Registrations { elr, unclean, min_isr, leaders: BTreeMap::new(), storage_faults: BTreeMap::new() }
+    }
+
+    /// Records that any replica of a broker may have lost data.
+    pub fn storage_fault(&mut self, id: i32) {
+        self.storage_faults.insert(id, BTreeSet::new());
+    }
+
+    /// Records that a broker's replica is whole, if it is in an ISR that can commit records.
+    pub fn is_whole(&mut self, id: i32, key: Key, registered: &Partition) {
+        if let Some(repaired) = self.storage_faults.get_mut(&id)
+            && registered.isr.contains(&id)
+            && registered.isr.len() >= self.min_isr
+        {
+            repaired.insert(key);
+        }
+    }
+
+    fn has_storage_fault(&self, id: i32, key: Key) -> bool {
+        self.storage_faults.get(&id).is_some_and(|repaired| !repaired.contains(&key))
     }
 
     /// Checks a committed delta. Returns the partitions that had an unclean election, with the new leader
@@ -55,9 +79,18 @@ impl Registrations {
                     last && before.last_known_elr().iter().any(|id| *id == after.leader || has_new_disk(id));
                 hold!(
                     13,
-                    self.unclean || Exemption::LastKnownLeader.applies(last),
+                    self.unclean || last,
                     "unclean election although it is disabled: {before:?}, {after:?}"
                 );
+                let faults = self.storage_faults.keys().filter(|id| self.has_storage_fault(**id, key));
+                let faults = faults.filter(|id| before.replicas.contains(id)).count();
+                if self.unclean || Exemption::TooManyStorageFaults.applies(faults >= self.min_isr) {
+                    unclean.push((key, after.leader_epoch));
+                }
+            } else if !self.elr
+                && !before.has_leader()
+                && Exemption::NoElr.applies(self.has_storage_fault(after.leader, key))
+            {
                 unclean.push((key, after.leader_epoch));
             }
             // Cancelling a reassignment can replace the ISR with a replica that is down, and is elected when it returns.

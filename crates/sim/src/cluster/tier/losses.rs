@@ -59,6 +59,7 @@ impl World {
                 };
                 lost_epochs.insert(key, damage);
                 let _ = disk.remove(&file).and_then(|()| disk.sync_dir(&dir));
+                self.note_storage_fault(node);
             }
             FaultKind::LostReplicas => {
                 for node in self.plan.controllers..self.nodes.len() {

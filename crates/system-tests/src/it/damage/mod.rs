@@ -35,6 +35,7 @@ pub fn run(tally: &mut Tally, _: System) {
     });
     tally.check("files that change under a running leader are repaired", while_running);
     tally.check("three replicas that are damaged in different places repair each other", mutual);
+    tally.check("after a crash of all nodes, the last leader has lost the end of its log", all_killed);
     tally.check("a single replica goes on after one command", without_a_copy);
 }
 
@@ -186,6 +187,25 @@ fn mutual() -> Result<()> {
     }
     lab.rig.start()?;
     lab.verify_and_check()
+}
+
+fn all_killed() -> Result<()> {
+    let mut lab = Lab::start("damage-all-killed", 3)?;
+    for fault in FAULTS {
+        lab.verify()?;
+        lab.await_full_isr()?;
+        // The others leave the ISR when they register again, so this node is its last member.
+        let at = lab.preferred_node(MIDDLE_SEGMENT)?;
+        let mut last = lab.rig.nodes.remove(at);
+        lab.rig.kill();
+        last.kill();
+        fault.inject(&Kind(Some(EVENTS), ".log", Place::Last).find(&last.data())?)?;
+        lab.rig.start()?;
+        lab.rig.nodes.insert(at, last);
+        lab.rig.start()?;
+        lab.verify_and_check().with_context(|| format!("{fault:?}"))?;
+    }
+    Ok(())
 }
 
 fn without_a_copy() -> Result<()> {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use ottla_admin::Admin;
 use ottla_client::Cluster;
 use ottla_client::overview::View;
+use ottla_metadata::features::ELIGIBLE_LEADER_REPLICAS;
+use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::Findings;
 use crate::native::notices;
@@ -91,6 +93,7 @@ pub(super) async fn check(findings: &mut Findings, cluster: &Cluster, view: &Vie
         ));
     }
     check_releases(findings, cluster).await;
+    check_elr(findings, cluster).await;
     if let Err(why) = check_topics(findings, cluster).await {
         findings.warn(format_args!("failed to check which topics are outside the guarantee: {why}"));
     }
@@ -120,6 +123,27 @@ async fn check_releases(findings: &mut Findings, cluster: &Cluster) {
             each.join(", and ")
         ));
     }
+}
+
+async fn check_elr(findings: &mut Findings, cluster: &Cluster) {
+    let request = ApiVersionsRequest {
+        client_software_name: "ottla".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+    };
+    match cluster.any(&request).await {
+        Ok(versions) if has_elr(&versions) => {}
+        Ok(_) => findings.warn(format_args!(
+            "outside the guarantee: {ELIGIBLE_LEADER_REPLICAS} is 0; raise it with kafka-features.sh upgrade"
+        )),
+        Err(why) => findings.warn(format_args!("failed to describe the features: {why}")),
+    }
+}
+
+fn has_elr(versions: &ApiVersionsResponse) -> bool {
+    versions
+        .finalized_features
+        .iter()
+        .any(|it| it.name == ELIGIBLE_LEADER_REPLICAS && it.max_version_level > 0)
 }
 
 async fn check_topics(findings: &mut Findings, cluster: &Cluster) -> Result<(), String> {

@@ -1,0 +1,126 @@
+//! Elections after an unclean shutdown of every replica in the ISR and the ELR.
+
+use ottla_metadata::decide::{LogEnd, log_end_report};
+use ottla_metadata::features::LOG_COMPARISON;
+use ottla_protocol::messages::{AlterPartitionRequest, ControllerRegistrationRequest, ElectLeadersRequest};
+
+use crate::many_nodes::alter;
+use crate::support::{Cluster, incarnation};
+
+/// Registers a broker after an unclean shutdown, and unfences it.
+fn crash(cluster: &mut Cluster, id: i32, life: u32) {
+    cluster.expire_except(&[1, 2, 3].into_iter().filter(|other| *other != id).collect::<Vec<_>>());
+    let mut next_life = cluster.registration(id);
+    next_life.incarnation_id = incarnation(id, life);
+    assert_eq!(cluster.register(&next_life).error_code, 0);
+    assert!(cluster.alive(id));
+}
+
+/// Returns a cluster in which broker 3 has fallen behind, and then 2 and the leader 1 have crashed.
+fn crashed(prepare: impl FnOnce(&mut Cluster)) -> Cluster {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
+    cluster.create_on("t", &[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+    assert_eq!(alter(&mut cluster, "t", &[1, 2]).error_code, 0);
+    prepare(&mut cluster);
+    crash(&mut cluster, 2, 2);
+    crash(&mut cluster, 1, 2);
+    cluster
+}
+
+fn report_of(cluster: &Cluster, id: i32, (epoch, offset): (i32, i64)) -> Option<AlterPartitionRequest> {
+    let end = LogEnd { epoch: Some(epoch).filter(|epoch| *epoch >= 0), offset };
+    log_end_report(cluster.image(), id, cluster.image().broker(id)?.epoch, |_, _| Some(end))
+}
+
+/// Returns the leader after the report.
+fn send(cluster: &mut Cluster, report: &AlterPartitionRequest) -> Option<i32> {
+    let decision = cluster.controller.alter_partition(report, 3);
+    cluster.run(decision);
+    cluster.state("t").0
+}
+
+pub fn report(cluster: &mut Cluster, id: i32, end: (i32, i64)) -> Option<i32> {
+    let report = report_of(cluster, id, end).expect("the election awaits this broker");
+    send(cluster, &report)
+}
+
+#[test]
+fn the_best_log_of_the_last_in_sync_replicas_is_elected() {
+    for (of_leader, of_follower, elected) in [
+        ((0, 50), (0, 50), 1),
+        ((0, 50), (0, 40), 1),
+        ((0, 40), (0, 50), 2),
+        ((0, 40), (1, 50), 2),
+        // The follower has yet to truncate the records of an earlier leader.
+        ((1, 40), (0, 50), 1),
+        // Retention has deleted all records of the follower.
+        ((1, 40), (-1, 50), 2),
+        ((-1, -1), (-1, 0), 2),
+    ] {
+        let mut cluster = crashed(|_| {});
+        assert_eq!(cluster.partition("t", 0).last_known_elr(), [1, 2]);
+        assert_eq!(report_of(&cluster, 3, (9, 99)), None, "its records may never have been committed");
+        assert_eq!(report(&mut cluster, 1, of_leader), None);
+        assert_eq!(report(&mut cluster, 2, of_follower), Some(elected), "{of_leader:?}, {of_follower:?}");
+        cluster.check();
+    }
+}
+
+#[test]
+fn the_candidates_are_kept_until_the_isr_has_its_minimum() {
+    let mut cluster = crashed(|_| {});
+    report(&mut cluster, 1, (0, 50));
+    assert_eq!(report(&mut cluster, 2, (0, 50)), Some(1));
+    crash(&mut cluster, 1, 3);
+    assert_eq!(report(&mut cluster, 1, (0, 10)), None);
+    assert_eq!(report(&mut cluster, 2, (0, 50)), Some(2));
+    assert_eq!(cluster.partition("t", 0).last_known_elr(), [1]);
+    assert_eq!(alter(&mut cluster, "t", &[2]).error_code, 0);
+    assert_eq!(alter(&mut cluster, "t", &[2, 3]).error_code, 0);
+    assert!(cluster.partition("t", 0).last_known_elr().is_empty());
+    cluster.check();
+}
+
+#[test]
+fn a_report_from_before_a_restart_or_an_election_does_not_count() {
+    let mut cluster = crashed(|_| {});
+    report(&mut cluster, 1, (0, 50));
+    crash(&mut cluster, 1, 3);
+    let delayed = report_of(&cluster, 2, (0, 40)).unwrap();
+    assert_eq!(send(&mut cluster, &delayed), None);
+    assert_eq!(report(&mut cluster, 1, (0, 10)), Some(2));
+    crash(&mut cluster, 2, 3);
+    let delayed = AlterPartitionRequest { broker_epoch: cluster.image().broker(2).unwrap().epoch, ..delayed };
+    assert_eq!(report(&mut cluster, 1, (0, 30)), None);
+    assert_eq!(send(&mut cluster, &delayed), None);
+}
+
+#[test]
+fn an_unclean_election_does_not_wait_for_a_missing_report() {
+    let mut cluster = crashed(|_| {});
+    cluster.expire_except(&[2, 3]);
+    assert_eq!(report(&mut cluster, 2, (0, 40)), None);
+    let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, timeout_ms: 0 };
+    let decision = cluster.controller.elect_leaders(&request);
+    cluster.run(decision);
+    assert_eq!(cluster.state("t").0, Some(2));
+    assert!(cluster.partition("t", 0).last_known_elr().is_empty());
+}
+
+#[test]
+fn beside_a_node_of_another_program_the_last_leader_is_elected() {
+    let broker = |cluster: &mut Cluster| {
+        let mut request = cluster.registration(3);
+        request.features.retain(|feature| feature.name != LOG_COMPARISON);
+        assert_eq!(cluster.register(&request).error_code, 0);
+    };
+    let controller = |cluster: &mut Cluster| {
+        let request = ControllerRegistrationRequest { controller_id: 77, ..Default::default() };
+        let decision = cluster.controller.view().register_controller(&request);
+        assert_eq!(cluster.run(decision).error_code, 0);
+    };
+    for cluster in [crashed(broker), crashed(controller)] {
+        assert_eq!(cluster.state("t").0, Some(1));
+        assert!(cluster.partition("t", 0).last_known_elr().is_empty());
+    }
+}
