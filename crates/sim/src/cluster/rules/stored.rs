@@ -54,9 +54,16 @@ impl Stored<'_> {
         let files = self.log.segments().filter_map(|it| try_read(&**self.log.dir().disk(), &path(it)).ok());
         let files: Vec<Vec<u8>> =
             files.chain(self.original.and_then(|it| read_whole(&*it.file).ok())).collect();
-        let original = self.original.map_or(&[][..], |it| &it.bytes);
+        let original: BTreeMap<usize, Batch<'_>> =
+            valid_batches(self.original.map_or(&[][..], |it| &it.bytes)).collect();
+        // No CRC covers the base offset, so a fault can leave a valid batch with another one.
+        let is_moved = |(position, batch): &(usize, Batch<'_>)| {
+            let (now, former) = (batch.header(), original.get(position).map(Batch::header));
+            former.is_some_and(|it| it.crc == now.crc && it.base_offset != now.base_offset)
+        };
+        let stored = files.iter().flat_map(|file| valid_batches(file)).filter(|it| !is_moved(it));
         let mut batches = BTreeMap::new();
-        for batch in files.iter().flat_map(|file| valid_batches(file)).chain(valid_batches(original)) {
+        for batch in stored.map(|(_, batch)| batch).chain(original.values().copied()) {
             let header = batch.header();
             let is_wanted = header.next_offset() > from && header.base_offset < to.min(self.log.log_end());
             if is_wanted && self.log.epoch_at(header.last_offset()) == Some(header.partition_leader_epoch) {
@@ -67,14 +74,15 @@ impl Stored<'_> {
     }
 }
 
-/// Returns the batches with a valid CRC, wherever they are in `bytes`.
-fn valid_batches(mut bytes: &[u8]) -> impl Iterator<Item = Batch<'_>> {
+/// Returns the batches with a valid CRC and their positions, wherever they are in `bytes`.
+fn valid_batches(bytes: &[u8]) -> impl Iterator<Item = (usize, Batch<'_>)> {
+    let mut next = 0;
     std::iter::from_fn(move || {
-        while !bytes.is_empty() {
-            let batch = BatchIter::verified(bytes).next().and_then(Result::ok);
-            bytes = &bytes[batch.as_ref().map_or(1, |batch| batch.bytes().len())..];
-            if batch.is_some() {
-                return batch;
+        while next < bytes.len() {
+            let (position, batch) = (next, BatchIter::verified(&bytes[next..]).next().and_then(Result::ok));
+            next += batch.as_ref().map_or(1, |batch| batch.bytes().len());
+            if let Some(batch) = batch {
+                return Some((position, batch));
             }
         }
         None
