@@ -181,9 +181,9 @@ fn shell(data: &Path) -> Result<()> {
     let log = files.iter().rfind(|f| f.to_string_lossy().ends_with(".log")).context("no metadata log")?;
     let mut shell = peers::quick_tool(&peers::install()?, "kafka-metadata-shell")?;
     shell.arg("--snapshot").arg(log).args(["ls", "/image/topics/byName"]);
-    // On a busy machine the shell may respond before it has loaded the file.
+    // On a busy machine the shell's threads race (KAFKA-15371). It then hangs, or responds before it has loaded the file.
     programs::until("all topics in the metadata", LIMIT, || {
-        let text = process::checked(&mut shell, LIMIT)?;
+        let text = process::checked(&mut shell, LIMIT / 4)?;
         for topic in ["none", "transactions", "tombstones", "segments"] {
             ensure!(text.split_whitespace().any(|w| w == topic), "no topic {topic}: {text}");
         }

@@ -117,9 +117,13 @@ fn paths(snapshot: &Path) -> Result<BTreeSet<String>> {
     let start = Instant::now();
     loop {
         let mut shell = peers::quick_tool(&peers::install()?, "kafka-metadata-shell")?;
-        let text = process::checked(shell.arg("--snapshot").arg(snapshot).args(["find", "/image"]), TOOL)?;
+        shell.arg("--snapshot").arg(snapshot).args(["find", "/image"]);
+        // On a busy machine the shell's threads race (KAFKA-15371). It then hangs, or responds before it has loaded the file.
+        let text = match process::checked(&mut shell, TOOL / 4) {
+            Err(_) if start.elapsed() < TOOL => continue,
+            result => result?,
+        };
         let paths: BTreeSet<String> = text.lines().map(str::to_owned).collect();
-        // On a busy machine the shell may respond before it has loaded the file.
         if paths.iter().any(|path| path.starts_with("/image/cluster/brokers/")) {
             return Ok(paths);
         }
