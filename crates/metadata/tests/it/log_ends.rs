@@ -39,7 +39,7 @@ fn send(cluster: &mut Cluster, report: &AlterPartitionRequest) -> Option<i32> {
     cluster.state("t").0
 }
 
-pub fn report(cluster: &mut Cluster, id: i32, end: (i32, i64)) -> Option<i32> {
+pub(crate) fn report(cluster: &mut Cluster, id: i32, end: (i32, i64)) -> Option<i32> {
     let report = report_of(cluster, id, end).expect("the election awaits this broker");
     send(cluster, &report)
 }
