@@ -13,6 +13,9 @@ const REPOSITORY = fileURLToPath(new URL('../../..', import.meta.url));
 
 export const OTTLA = resolve(process.env.OTTLA ?? join(REPOSITORY, 'target/debug/ottla'));
 
+// By default, a node warns below 10 GiB of free space, and the health of a cluster would depend on the test machine.
+const DEFAULT_PROPERTIES = { 'ottla.disk.low.bytes': 0 };
+
 export interface ClusterOptions {
   nodes?: number;
   /** The number of dedicated controllers. */
@@ -127,7 +130,8 @@ export class Cluster {
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
     if (!existsSync(OTTLA)) throw new Error(`${OTTLA} does not exist: run cargo build, or set OTTLA to the binary`);
     const listener = options.fixedPort && { 'ottla.ops.listener': `127.0.0.1:${await freePort()}` };
-    const cluster = new Cluster({ ...options, properties: { ...listener, ...options.properties } });
+    const properties = { ...DEFAULT_PROPERTIES, ...listener, ...options.properties };
+    const cluster = new Cluster({ ...options, properties });
     try {
       await cluster.readState();
       if (options.apache) await cluster.switchToApache(options.apache);
