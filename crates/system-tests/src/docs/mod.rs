@@ -180,6 +180,8 @@ struct Walk<'a> {
     empty: bool,
     hosts: Vec<String>,
     sessions: BTreeMap<String, Session>,
+    /// The working directory of each open session.
+    homes: Vec<PathBuf>,
     lan: Option<Lan>,
     /// The location of a failed block. Later blocks are skipped until the next fresh start.
     broken: Option<String>,
@@ -204,6 +206,7 @@ impl<'a> Walk<'a> {
             empty: false,
             hosts: Vec::new(),
             sessions: BTreeMap::new(),
+            homes: Vec::new(),
             lan: None,
             broken: None,
         }
@@ -222,8 +225,7 @@ impl<'a> Walk<'a> {
                     return;
                 }
                 Step::Fresh => {
-                    self.sessions.clear();
-                    self.lan = None;
+                    self.close();
                     self.hosts.clear();
                     self.broken = None;
                     self.act += 1;
@@ -255,6 +257,17 @@ impl<'a> Walk<'a> {
                 }
                 Step::Block(block) => self.block(block),
             }
+        }
+        self.close();
+    }
+
+    /// Ends the sessions. Unless a block has failed, it deletes their copies of the release tree, which add up to gigabytes.
+    fn close(&mut self) {
+        self.sessions.clear();
+        self.lan = None;
+        for home in self.homes.drain(..).filter(|_| self.broken.is_none()) {
+            // A killed node may still create a file. The next run deletes what is left.
+            let _ = fs::remove_dir_all(home);
         }
     }
 
@@ -359,6 +372,7 @@ impl<'a> Walk<'a> {
             programs(&everyone.join(host).join("docs/bin"))?;
             let session = Session::open(&everyone, host, &self.kept).with_context(|| host.clone())?;
             self.sessions.insert(host.clone(), session);
+            self.homes.push(home);
         }
         if !self.hosts.is_empty() {
             let sessions = self.hosts.iter().filter_map(|host| self.sessions.get(host));

@@ -94,7 +94,7 @@ impl Session {
             "--mount-proc",
         ]);
         command.args(["bash", "-c", shell]);
-        for variable in ["LOG_DIR", "BASH_ENV", "OTTLA_LOG", "OTTLA_OWNER", "CLUSTER_ID"] {
+        for variable in ["LOG_DIR", "BASH_ENV", "OTTLA_LOG", "OTTLA_OWNER", "CLUSTER_ID", "TMPDIR"] {
             command.env_remove(variable);
         }
         let errors = fs::File::create(dir.join("docs/session.log"))?;
