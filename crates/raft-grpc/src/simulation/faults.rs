@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_base::random::Random;
 use tokio::time::sleep;
 
+use super::Plan;
 use super::host::Host;
 use super::net::Net;
 
@@ -58,9 +59,10 @@ impl Faults {
         sleep(ms(50 + self.random.below(400))).await;
         self.check().await;
         let victim = self.victim();
-        let fault = match victim.plan.shrinks {
-            true => [2, 10, 11, 11, 13][self.random.index(5)],
-            false => self.random.below(14),
+        let fault = match victim.plan {
+            Plan { shrinks: true, .. } => [2, 10, 11, 11, 13][self.random.index(5)],
+            Plan { restarts: true, .. } => [9, 13, 13][self.random.index(3)],
+            _ => self.random.below(14),
         };
         match fault {
             0 => victim.kill().await,

@@ -40,6 +40,8 @@ struct Plan {
     drift: i64,
     /// Injects mostly disk losses and member removals.
     shrinks: bool,
+    /// Injects mostly restarts of all members but one, which may still hold their leases.
+    restarts: bool,
     /// Injected bug, like the fields below: reads skip the read index.
     reads_unasked: bool,
     /// Members rejoin right after a crash, ignoring the leases they granted.
@@ -53,6 +55,10 @@ struct Plan {
 impl Plan {
     fn of(seed: u64) -> Plan {
         Plan { lease_ms: [0, 150, 400][(seed % 3) as usize], drift: 100, ..Plan::default() }
+    }
+
+    fn restarts_during_leases() -> Plan {
+        Plan { lease_ms: 400, restarts: true, ..Plan::default() }
     }
 }
 
@@ -111,14 +117,15 @@ fn client_history_is_linearizable_under_faults() {
     }
     for seed in seeds(4) {
         run(seed, Plan { shrinks: true, ..Plan::default() });
+        run(seed, Plan { drift: 100, ..Plan::restarts_during_leases() });
     }
 }
 
 #[test]
 fn bugs_are_found() {
-    let leases = Plan { lease_ms: 400, ..Plan::default() };
     assert!(is_found(0..20, Plan { reads_unasked: true, ..Plan::default() }), "reads without a read index");
-    assert!(is_found(0..40, Plan { forgets_promises: true, ..leases }), "promises that a crash forgets");
+    let forgetful = Plan { forgets_promises: true, ..Plan::restarts_during_leases() };
+    assert!(is_found(0..40, forgetful), "promises that a crash forgets");
     let blind = Plan { shrinks: true, removes_blindly: true, ..Plan::default() };
     assert!(is_found(0..40, blind), "members taken out when the rest is no majority");
 }
