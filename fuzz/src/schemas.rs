@@ -71,12 +71,20 @@ fn parse(format: Format, text: &str, imports: &[Import]) -> Option<Schema> {
         let stored = again(&canonical);
         assert_eq!(stored.canonical(), canonical);
         assert_eq!(again(&normalized).normalized(), normalized);
-        if let Some(serialized) = serialized {
-            assert_eq!(again(&serialized).normalized(), normalized);
+        // A registry also accepts invalid schemas, such as one with two fields of one name. A descriptor cannot express those.
+        if let Some(serialized) = serialized.filter(|_| schema.check_strict().is_ok()) {
+            let described = again(&serialized);
+            described.check_strict().expect("the descriptor of a valid schema is valid");
+            // It imports the files under the names that a client needs, which can differ from those in the text.
+            assert_eq!(without_imports(&described.normalized()), without_imports(&normalized));
         }
         let found =
             Compatibility::Full.check(&stored, &schema, CompareOptions::default()).unwrap_or_default();
         assert!(found.is_empty(), "a schema is incompatible with itself: {found:?}");
     }
     Some(schema)
+}
+
+fn without_imports(protobuf: &str) -> Vec<&str> {
+    protobuf.lines().filter(|line| !line.is_empty() && !line.starts_with("import ")).collect()
 }
