@@ -124,7 +124,7 @@ impl Partition {
 
     /// Runs a check to its end, and examines the segment if it has a problem. `pause` gets the bytes of each step.
     ///
-    /// The result has no problem if the segment was deleted or truncated meanwhile.
+    /// The result has no problem if the segment was deleted or truncated meanwhile. A check with pauses then ends early.
     pub(crate) async fn run_check(
         self: &Arc<Self>,
         mut check: SegmentCheck,
@@ -141,6 +141,12 @@ impl Partition {
             }
             if let Some(pause) = Some(pause(bytes)).filter(|pause| !pause.is_zero()) {
                 tokio::time::sleep(pause).await;
+                // The check has the file open, so a deletion would free no disk space until its end.
+                let so_far = check.result().clone();
+                let is_current = move |it: &Arc<Partition>| it.with_log(|log| log.is_still_checked(&so_far));
+                if self.in_repair_queue(is_current).await? != Some(true) {
+                    break;
+                }
             }
         }
         let checked = check.result().clone();

@@ -62,6 +62,42 @@ fn lowering_retention_frees_a_full_disk_immediately() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn the_scrub_releases_a_segment_that_is_deleted() {
+    let deletions: [fn(&Server); 2] = [
+        |server| crate::topics::delete(&mut server.client(), "t"),
+        |server| set(server, Some("t"), "retention.ms", "1"),
+    ];
+    for delete in deletions {
+        // At this rate, the scrub would read the segment for longer than the test waits.
+        let server = Server::with(
+            "ottla.scrub.interval.ms=100\nottla.scrub.max.bytes.per.second=400000\n\
+             log.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=0",
+        );
+        server.topic("t", 1, &[]);
+        for _ in 0..40 {
+            server.client().append(
+                "t",
+                0,
+                crate::support::large(1_000_000, ottla_records::Compression::None),
+            );
+        }
+        // The first cycle after a restart covers the whole segment.
+        let server = server.restart();
+        wait_until("the scrub begins", || metrics(&server)["ottla_scrub_bytes_total"] > 0.0);
+        delete(&server);
+        wait_until("no file of the segment is open", || {
+            let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            let paths = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.path()).ok());
+            !paths.filter(|path| path.starts_with(server.path())).any(|path| {
+                let path = path.to_string_lossy();
+                path.contains("/t-0") && path.contains("00000000000000000000.log")
+            })
+        });
+    }
+}
+
+#[test]
 fn offsets_and_the_ends_of_transactions_go_on_on_a_full_disk() {
     let (server, mut client) = started();
     find_group(&mut client, "g");
