@@ -3,7 +3,7 @@
 
 Needs confluent-kafka and OpenSSL. See README.md.
 """
-import glob, json, os, socket, struct, subprocess, sys, tarfile, tempfile, time, urllib.request
+import contextlib, glob, json, os, socket, struct, subprocess, sys, tarfile, tempfile, time, urllib.request
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -12,6 +12,7 @@ RELEASE, FORMAT = os.path.abspath(sys.argv[1]), sys.argv[2]
 PORT = int(sys.argv[3]) if len(sys.argv) > 3 else 9092
 IS_TIERED, IS_FULL = int(FORMAT.removesuffix("-full")) >= 3, FORMAT.endswith("-full")
 HAS_COPIES = int(FORMAT.removesuffix("-full")) >= 4
+HAS_REPAIRS = int(FORMAT.removesuffix("-full")) >= 5
 FOREVER_MS = 10**14
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 CLIENT = {"bootstrap.servers": f"localhost:{PORT}", "log_level": 0}
@@ -115,8 +116,8 @@ def restart(compressed=False, encrypted=False, **more):
     wait_for(lambda: AdminClient(CLIENT).list_topics(timeout=60).brokers)
 
 
-def create(name, config):
-    admin = AdminClient(CLIENT)
+def create(name, config, client=CLIENT):
+    admin = AdminClient(client)
     admin.create_topics([NewTopic(name, 1, 1, config=config)])[name].result()
 
 
@@ -140,15 +141,19 @@ def produce(topics, label, codec, client=CLIENT):
             producer.abort_transaction(60)
 
 
-def read(topic, isolation):
-    consumer = Consumer(CLIENT | {"group.id": "none", "enable.auto.commit": False, "enable.partition.eof": True, "isolation.level": isolation})
-    consumer.assign([TopicPartition(topic, 0, 0)])
+def records(topic, isolation, start=0, client=CLIENT):
+    consumer = Consumer(client | {"group.id": "none", "enable.auto.commit": False, "enable.partition.eof": True, "isolation.level": isolation})
+    consumer.assign([TopicPartition(topic, 0, start)])
     lines = []
     while not (record := consumer.poll(60)).error():
         lines.append(f"{record.offset()} {record.timestamp()[1]} {record.key().decode()} {(record.value() or b'').decode()}\n")
     assert record.error().code() == KafkaError._PARTITION_EOF
     consumer.close()
-    save(f"expected/{topic}.{isolation}", "".join(lines))
+    return "".join(lines)
+
+
+def read(topic, isolation, start=0):
+    save(f"expected/{topic}.{isolation}", records(topic, isolation, start))
 
 
 def tool(line):
@@ -296,6 +301,81 @@ def add_copies():
     assert glob.glob(f"{DIR}/data/*/*.aborted-*.deleted"), "no transaction index has its marker file"
 
 
+def fill(topic, label, count, client=CLIENT):
+    """Creates a topic with one record in each batch, and a few batches in each segment."""
+    create(topic, {"internal.segment.bytes": "1024"}, client)
+    producer = Producer(client)
+    for number in range(count):
+        producer.produce(topic, f"{label} {number} " * 8, f"{label}-{number}")
+        assert producer.flush(60) == 0
+
+
+@contextlib.contextmanager
+def empty_source():
+    """Runs a second node, always with the same cluster ID and a new disk, and yields the settings of its clients."""
+    address, controller = f"localhost:{PORT + 20}", f"localhost:{PORT + 21}"
+    settings = NODE | {"controller.quorum.voters": f"1@{controller}", "listeners": f"PLAINTEXT://{address},CONTROLLER://{controller}"}
+    with tempfile.TemporaryDirectory() as disk:
+        with open(f"{disk}/server.properties", "w") as file:
+            file.write(properties(settings | {"log.retention.ms": -1, "ottla.ops.listener": "off"}).format(dir=disk))
+        run(f"{RELEASE}/bin/kafka-storage.sh", "format", "-t", "SGlzdG9yaWVzT2ZGb3JtNQ", "-c", file.name)
+        source = subprocess.Popen([f"{RELEASE}/bin/ottla", "kafka-server-start", file.name], stdout=subprocess.DEVNULL)
+        try:
+            yield CLIENT | {"bootstrap.servers": address}
+        finally:
+            source.terminate()
+            source.wait()
+
+
+def add_old_histories():
+    """Writes a second backup, whose source recreates a topic and later loses its disk. Saves the last point of each history."""
+    store, points = f"file://{DIR}/histories", []
+
+    def add(history, count, client):
+        fill("orders", history, count, client)
+        ottla(f"backup run --once --to {store} -b {client['bootstrap.servers']}")
+        save(f"expected-histories/{history}", records("orders", "read_committed", client=client))
+        last = max(json.loads(ottla(f"backup list --from {store} --json"))["points"], key=lambda point: point["time_ms"])
+        points.append(f"{history} {last['time']}\n")
+
+    with empty_source() as client:
+        fill("payments", "payment", 1, client)
+        add("recreated", 12, client)
+        admin = AdminClient(client)
+        admin.delete_topics(["orders"])["orders"].result()
+        add("wiped", 6, client)
+    with empty_source() as client:
+        add("current", 3, client)
+    save("histories.txt", "".join(points))
+
+
+def damage(topic):
+    """Changes a byte in the last batch of the topic's second segment, and has the broker find it."""
+    wait_for(lambda: len(glob.glob(f"{DIR}/data/{topic}-0/segment-*.deleted")) >= 3)
+    with open(sorted(glob.glob(f"{DIR}/data/{topic}-0/*.log"))[1], "r+b") as segment:
+        segment.seek(-10, os.SEEK_END)
+        segment.write(b"?")
+    check = subprocess.run([f"{RELEASE}/bin/ottla", "check", "-t", topic, "-b", f"localhost:{PORT}"], capture_output=True)
+    assert check.returncode == 1, "the damage was not found"
+
+
+def add_repairs():
+    """Leaves a log whose damaged batch was given up, one that still waits for its repair, and the progress of the scrub."""
+    fill("repaired", "repaired", 30)
+    admin = AdminClient(CLIENT)
+    [deletion] = admin.delete_records([TopicPartition("repaired", 0, 2)]).values()
+    deletion.result()
+    damage("repaired")
+    ottla("repair -t repaired -p 0 --yes")
+    read("repaired", "read_committed", 2)
+    fill("damaged", "damaged", 30)
+    save("before-damage.txt", records("damaged", "read_committed"))
+    damage("damaged")
+    for pattern in ["repaired-0/damaged-*.kept", "damaged-0/segment-*-damaged.deleted", ".ottla-scrub"]:
+        wait_for(lambda: glob.glob(f"{DIR}/data/{pattern}"))
+    wait_for(lambda: "repaired 0 2\n" in open(f"{DIR}/data/log-start-offset-checkpoint").read())
+
+
 def write():
     tiered = {"remote.storage.enable": "true", "local.retention.bytes": "1"}
     topics = {"plain": {}, "compacted": {"cleanup.policy": "compact"}}
@@ -316,6 +396,9 @@ def write():
     consumer.close()
     if HAS_COPIES:
         add_copies()
+    if HAS_REPAIRS:
+        add_old_histories()
+        add_repairs()
     if IS_TIERED:
         create("interrupted", {"local.retention.ms": "1"})
         producer = Producer(CLIENT)

@@ -1,5 +1,8 @@
 //! `released`: the data that each release stored opens whole. `released/README.md` describes the archives.
 
+mod histories;
+mod repairs;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -14,7 +17,7 @@ use crate::process;
 use crate::server::{System, binary, free_ports};
 use crate::tally::Tally;
 
-const FORMATS: [&str; 5] = ["1", "2", "2-full", "3", "4"];
+const FORMATS: [&str; 6] = ["1", "2", "2-full", "3", "4", "5"];
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     for format in FORMATS {
@@ -50,6 +53,7 @@ fn open(format: &str) -> Result<()> {
     let interrupted: Vec<_> =
         objects.extract_if(.., |(path, _)| path.to_string_lossy().contains("/store/interrupted-")).collect();
 
+    let has_copies = matches!(format, "4" | "5");
     let bootstrap = nodes.bootstrap();
     let ottla = |line: &str| command(&bootstrap, dir, line);
     let read_all = || {
@@ -66,8 +70,9 @@ fn open(format: &str) -> Result<()> {
             let output = run_ok(ottla(line).args(["--bootstrap-server", &server]))?;
             ensure!(rows(&output) == rows(expected), "`{line}` prints:\n{output}\ninstead of:\n{expected}");
         }
-        if format == "4" { expect_schemas(registry_port, dir) } else { Ok(()) }
+        if has_copies { expect_schemas(registry_port, dir) } else { Ok(()) }
     };
+    let repair_files = if format == "5" { repairs::files(&data)? } else { Default::default() };
     nodes.start_and_wait()?;
     read_all()?;
     expect_offset(&bootstrap, dir, "readers", "123")?;
@@ -91,10 +96,14 @@ fn open(format: &str) -> Result<()> {
     for (path, bytes) in &objects {
         ensure!(fs::read(path).is_ok_and(|now| now == *bytes), "{} has changed", path.display());
     }
+    if format == "5" {
+        repairs::check(&bootstrap, dir, &repair_files)?;
+        histories::check(dir)?;
+    }
     let produced = process::fed(&mut ottla("produce -t plain"), "new\n", LIMIT)?;
     ensure!(produced.status.success(), "{}", produced.tail());
     ensure!(run_ok(&mut ottla("consume -e -q -t plain -o -1"))? == "new\n", "the new record is not the last");
-    if format == "4" {
+    if has_copies {
         fail_over(&bootstrap, dir)?;
         restore(dir)?;
         run_ok(ottla("backup run --once --to").args(backup(dir)))?;
@@ -147,9 +156,14 @@ fn command(bootstrap: &str, dir: &Path, line: &str) -> Command {
     command
 }
 
-fn expect_records(bootstrap: &str, dir: &Path, topic: &str, isolation: &str) -> Result<()> {
+/// Reads a topic, in the format of the files in `expected`.
+fn records(bootstrap: &str, dir: &Path, topic: &str, isolation: &str) -> Result<String> {
     let line = format!("consume -e -q -t {topic} -X isolation.level={isolation} -f");
-    let read = run_ok(command(bootstrap, dir, &line).arg("%o %T %k %s\\n"))?;
+    run_ok(command(bootstrap, dir, &line).arg("%o %T %k %s\\n"))
+}
+
+fn expect_records(bootstrap: &str, dir: &Path, topic: &str, isolation: &str) -> Result<()> {
+    let read = records(bootstrap, dir, topic, isolation)?;
     let expected = fs::read_to_string(dir.join(format!("expected/{topic}.{isolation}")))?;
     ensure!(read == expected, "{topic} has other records with {isolation}");
     Ok(())
