@@ -1,6 +1,6 @@
-//! The earlier releases of Ottla, which are built from the git history.
+//! The releases of Ottla, which are read and built from the git history.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -10,16 +10,24 @@ use crate::{install, process};
 
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// The commits of the releases, by their data format.
-pub const FORMAT_1: &str = "3255317872583f083b90ef19c95e4de044e3ba4f";
+/// The released commit, 0.3.0. Programs that follow its user docs keep working.
+pub const RELEASED: &str = "43885b8a617c1212f0d8915a97b2159546066228";
+/// The commits of earlier releases, by their data format.
 pub const FORMAT_2: &str = "14cc7824040ebd6192cffd5e020c0e1d021d11f4";
 pub const FORMAT_3: &str = "136d9fea35dd1c3f3b0692d07dcf0c9113ea7c75";
-pub const FORMAT_4: &str = "8cff6c9a999a54b23639e1c745c3885e45ccc318";
 
 /// Runs a git command that reads `commit`, and returns its output.
 pub fn git(commit: &str, arguments: &[&str]) -> Result<String> {
     process::checked(Command::new("git").args(arguments).current_dir(process::root()), TIMEOUT)
         .with_context(|| format!("this checkout lacks commit {commit}; next: git fetch --unshallow"))
+}
+
+/// Writes the tree of a release to `dir/source`, and returns that directory.
+pub fn extract(commit: &str, dir: &Path) -> Result<PathBuf> {
+    let archive = dir.join("source.tar");
+    git(commit, &["archive", "--prefix=source/", "--output", &archive.to_string_lossy(), commit])?;
+    process::checked(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(dir), TIMEOUT)?;
+    Ok(dir.join("source"))
 }
 
 /// Returns the source of a release, with its binary in `target/debug`. It is built once.
@@ -28,9 +36,7 @@ pub fn source(commit: &str) -> Result<PathBuf> {
     let source = dir.join("source");
     install::once(&dir, commit, || {
         eprintln!("building Ottla at commit {commit}");
-        let archive = dir.join("source.tar");
-        git(commit, &["archive", "--prefix=source/", "--output", &archive.to_string_lossy(), commit])?;
-        process::checked(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(&dir), TIMEOUT)?;
+        extract(commit, &dir)?;
         let mut cargo = process::cargo();
         cargo.args(["build", "--locked", "--package", "ottla-server", "--bin", "ottla"]).current_dir(&source);
         cargo.env("CARGO_TARGET_DIR", source.join("target"));

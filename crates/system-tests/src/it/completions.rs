@@ -1,6 +1,7 @@
-//! Runs the release tree's completion scripts in bash, zsh and fish. No cluster is running, so no topic names
-//! are offered.
+//! Reads the completion scripts, and runs those of the release tree in bash, zsh and fish. No cluster is running, so no
+//! topic names are offered.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
@@ -23,6 +24,31 @@ const LINES: &[(&[&str], &[&str], &[&str])] = &[
     (&["kafka-storage.sh", "format", "--clu"], &["--cluster-id"], &["--config"]),
     (&["kafka-storage.sh", "ver"], &["version-mapping"], &["format"]),
 ];
+
+/// Returns each command and flag with the words before it. The completion script is generated from every `--help`.
+pub(super) fn commands_and_flags(program: &Path) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for line in run_ok(Command::new(program).args(["completion", "fish"]))?.lines() {
+        let Some(line) = line.strip_prefix("complete ").and_then(|line| line.split(" -d ").next()) else {
+            continue;
+        };
+        let words: Vec<&str> = line.split([' ', '\'', ';']).filter(|word| !word.is_empty()).collect();
+        let mut command = String::new();
+        for (at, pair) in words.windows(2).enumerate() {
+            match pair[0] {
+                "-c" => command = pair[1].to_owned(),
+                "__fish_seen_subcommand_from" if words[at - 1] != "not" => {
+                    command += &format!(" {}", pair[1])
+                }
+                "-l" => _ = names.insert(format!("{command} --{}", pair[1])),
+                "-s" | "-o" => _ = names.insert(format!("{command} -{}", pair[1])),
+                "-a" if !pair[1].starts_with('(') => _ = names.insert(format!("{command} {}", pair[1])),
+                _ => {}
+            }
+        }
+    }
+    Ok(names)
+}
 
 /// Tests each shell, and reports a missing one as a missing prerequisite.
 pub(super) fn offered() -> Result<()> {

@@ -1,22 +1,22 @@
-//! The names that scripts and dashboards use: commands, flags, configuration keys, metrics, routes and JSON fields. The stage
-//! `promise` checks the Rust APIs.
+//! Compares this checkout with the released binary: commands, flags, metrics with their labels, routes and JSON fields. The
+//! group `released-programs` checks the documented names without that binary.
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::{PREVIOUS, format, tool};
+use super::{format, tool};
 use crate::cluster::nodes::Nodes;
 use crate::cluster::rig::client::Client;
 use crate::cluster::rig::wait_for;
 use crate::disaster::lab::Lab;
 use crate::disaster::log::{Isolation, Log};
 use crate::disaster::workload;
-use crate::it::{ops, run_command, run_ok};
-use crate::releases::{self, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4};
+use crate::it::completions::commands_and_flags;
+use crate::it::ops;
+use crate::releases::{self, RELEASED};
 use crate::server::{binary, free_ports};
 use crate::tally::Tally;
 
@@ -35,15 +35,11 @@ const COMMANDS: [&str; 7] = [
 ];
 
 pub fn run(tally: &mut Tally) {
-    tally.check("every configuration key of every release exists", keys);
-    for (release, commit) in [("14cc782", FORMAT_2), ("136d9fea", FORMAT_3), ("8cff6c9a", FORMAT_4)] {
-        tally.check(&format!("every command and flag of {release} exists"), || {
-            all_kept(&flags(&releases::binary(commit)?)?, &flags(&binary())?)
-        });
-        tally.check(&format!("every metric, route and JSON field of {release} exists"), || {
-            Lab::new(&format!("upgrade/names-{release}"))?.run(|lab| node(lab, commit))
-        });
-    }
+    tally.check("every command and flag of 0.3.0 exists", || {
+        all_kept(&commands_and_flags(&releases::binary(RELEASED)?)?, &commands_and_flags(&binary())?)
+    });
+    tally
+        .check("every metric, route and JSON field of 0.3.0 exists", || Lab::new("upgrade/names")?.run(node));
 }
 
 pub fn all_kept(before: &Names, now: &Names) -> Result<()> {
@@ -51,48 +47,6 @@ pub fn all_kept(before: &Names, now: &Names) -> Result<()> {
     let missing: Vec<&str> = before.difference(now).map(String::as_str).collect();
     ensure!(missing.is_empty(), "{} of {} are missing:\n{}", missing.len(), before.len(), missing.join("\n"));
     Ok(())
-}
-
-/// Each release generated its configuration reference from its table of keys.
-fn keys() -> Result<()> {
-    let mut keys = Names::new();
-    for commit in [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4] {
-        let page = releases::git(commit, &["show", &format!("{commit}:docs/CONFIGURATION.md")])?;
-        keys.extend(
-            page.lines().filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` |")?.0.into())),
-        );
-    }
-    let is_known = |key: &&String| {
-        run_command(Command::new(binary()).args(["config", "explain", key]))
-            .is_ok_and(|it| it.status.success())
-    };
-    ensure!(!is_known(&&"no.such.key".to_owned()), "`ottla config explain` accepts any key");
-    all_kept(&keys, &keys.iter().filter(is_known).cloned().collect())
-}
-
-/// Returns each command and flag with the words before it. The completion script is generated from every `--help`.
-fn flags(program: &Path) -> Result<Names> {
-    let mut names = Names::new();
-    for line in run_ok(Command::new(program).args(["completion", "fish"]))?.lines() {
-        let Some(line) = line.strip_prefix("complete ").and_then(|line| line.split(" -d ").next()) else {
-            continue;
-        };
-        let words: Vec<&str> = line.split([' ', '\'', ';']).filter(|word| !word.is_empty()).collect();
-        let mut command = String::new();
-        for (at, pair) in words.windows(2).enumerate() {
-            match pair[0] {
-                "-c" => command = pair[1].to_owned(),
-                "__fish_seen_subcommand_from" if words[at - 1] != "not" => {
-                    command += &format!(" {}", pair[1])
-                }
-                "-l" => _ = names.insert(format!("{command} --{}", pair[1])),
-                "-s" | "-o" => _ = names.insert(format!("{command} -{}", pair[1])),
-                "-a" if !pair[1].starts_with('(') => _ = names.insert(format!("{command} {}", pair[1])),
-                _ => {}
-            }
-        }
-    }
-    Ok(names)
 }
 
 /// Returns the name of each metric of these nodes, alone and with each of its labels.
@@ -124,27 +78,26 @@ pub fn no_alarm(ports: &[u16]) -> Result<()> {
 }
 
 /// Runs the release and this checkout in turn on one node, with each spelling of the metrics.
-fn node(lab: &Lab, commit: &str) -> Result<()> {
-    let (old, new) = (releases::binary(commit)?, binary());
+fn node(lab: &Lab) -> Result<()> {
+    let (old, new) = (releases::binary(RELEASED)?, binary());
     let [.., port] = free_ports::<3>()?;
-    let spellings = ["strimzi", "confluent", "strimzi-reporter"];
-    for spelling in &spellings[..if commit == PREVIOUS { 3 } else { 1 }] {
+    for spelling in ["strimzi", "confluent", "strimzi-reporter"] {
         let listener = format!("127.0.0.1:{port}");
         let settings = [("ottla.ops.listener", listener.as_str()), ("ottla.metrics.names", spelling)];
         let mut nodes = format(lab, &old, 1, &settings)?;
         nodes.start_and_wait()?;
         workload::create_topic(&nodes, "letters", 1, &[])?;
-        let before = wait_for("the release's node", || names_of(&nodes, port, &old, commit))?;
+        let before = wait_for("the release's node", || names_of(&nodes, port, &old))?;
         nodes.stop(1)?;
         nodes.binary = None;
         nodes.start_and_wait()?;
-        wait_for(spelling, || all_kept(&before, &names_of(&nodes, port, &new, commit)?))?;
+        wait_for(spelling, || all_kept(&before, &names_of(&nodes, port, &new)?))?;
     }
     Ok(())
 }
 
 /// Uses a node, and returns the names in its metrics, in its API and in the JSON output of `program`.
-fn names_of(nodes: &Nodes, port: u16, program: &Path, commit: &str) -> Result<Names> {
+fn names_of(nodes: &Nodes, port: u16, program: &Path) -> Result<Names> {
     workload::append(nodes, "letters", 0, &workload::batch_of("letter"))?;
     Log::read(nodes, "letters", 0, Isolation::Committed)?;
     let mut client = Client::connect(nodes.ports()[0])?;
@@ -158,11 +111,9 @@ fn names_of(nodes: &Nodes, port: u16, program: &Path, commit: &str) -> Result<Na
         let output = tool(program, &nodes.bootstrap(), &format!("{line} -o json"))?;
         add_fields(&format!("ottla {line}"), &serde_json::from_str(&output)?, false, &mut names);
     }
-    if commit != FORMAT_2 {
-        let description = ops::get(port, "/api/openapi.json")?.json()?;
-        for part in ["paths", "components"] {
-            add_fields(part, &description[part], true, &mut names);
-        }
+    let description = ops::get(port, "/api/openapi.json")?.json()?;
+    for part in ["paths", "components"] {
+        add_fields(part, &description[part], true, &mut names);
     }
     names.extend(metrics(&[port])?);
     Ok(names)

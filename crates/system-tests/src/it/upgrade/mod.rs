@@ -22,7 +22,7 @@ use crate::disaster::workload::{self, CLIENTS, PIPELINE, TRANSFERS, Workload};
 use crate::frame::Bytes;
 use crate::machine::Need;
 use crate::programs::{Program, librdkafka_member, until};
-use crate::releases::{self, FORMAT_4 as PREVIOUS};
+use crate::releases::{self, RELEASED};
 use crate::server::{CLUSTER, SCRAM, System, binary, free_ports};
 use crate::tally::Tally;
 
@@ -49,12 +49,12 @@ const SETTINGS: &[(&str, &str)] = &[
 /// Runs the group `upgrade`.
 pub fn run(tally: &mut Tally, _: System) {
     interfaces::run(tally);
-    tally.check("a busy cluster of 8cff6c9a is upgraded node by node, and rolled back", || {
+    tally.check("a busy cluster of 0.3.0 is upgraded node by node, and rolled back", || {
         let mut lab = Lab::new("upgrade/rolling")?;
         lab.is_tiered = true;
         lab.run(rolling)
     });
-    tally.check("8cff6c9a is backed up and mirrored, and serves both copies after a rollback", || {
+    tally.check("0.3.0 is backed up and mirrored, and serves both copies after a rollback", || {
         Lab::new("upgrade/copies")?.run(copies)
     });
 }
@@ -79,7 +79,7 @@ fn tool(program: &Path, servers: &str, line: &str) -> Result<String> {
 }
 
 fn rolling(lab: &Lab) -> Result<()> {
-    let (old, new) = (releases::binary(PREVIOUS)?, binary());
+    let (old, new) = (releases::binary(RELEASED)?, binary());
     let mut cluster = Cluster::start(lab, &old)?;
     let workload = Workload::begin(lab, &cluster.nodes)?;
     let ledger = Ledger::open_in_sync(&cluster.nodes, LEDGER, LEDGER_PARTITIONS, 3)?;
@@ -317,7 +317,7 @@ fn verify_members(nodes: &Nodes, members: Vec<(&str, Program)>) -> Result<()> {
 }
 
 fn copies(lab: &Lab) -> Result<()> {
-    let old = releases::binary(PREVIOUS)?;
+    let old = releases::binary(RELEASED)?;
     let mut source = format(lab, &old, 1, &[])?;
     source.start_and_wait()?;
     let mirrored = lab.cluster("mirrored", Software::Ottla, 1)?;
