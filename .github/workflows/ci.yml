@@ -27,7 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The API is compared with that of earlier commits.
+          # The stage `released-programs` reads the released commit.
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:

@@ -6,7 +6,6 @@
 mod codegen;
 mod dist;
 mod packages;
-mod promise;
 mod sim;
 mod system_tests;
 mod test;

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_harness::machine::Need;
-use ottla_harness::process;
 use ottla_harness::tally::Tally;
+use ottla_harness::{process, rust_blocks};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const EXAMPLES: [&str; 2] = ["embedded-log", "replicated-state"];
 /// Crates that are neither published nor documented for users.
-pub const UNPUBLISHED: [&str; 6] =
+const UNPUBLISHED: [&str; 6] =
     ["cluster", "ottla-basic-tests", "ottla-harness", "ottla-sim", "ottla-system-tests", "xtask"];
 /// Crates whose README programs are built but not run: they need a configuration, a cluster, the binary or
 /// input, or never exit.
@@ -59,7 +59,7 @@ pub fn run() -> Result<()> {
         place: place.join("from-packages"),
         source: String::new(),
         patches: patches(&crates)?,
-        libraries: libraries(&process::root())?,
+        libraries: libraries()?,
     };
     packaged.check("a package", &mut tally);
     packaged.check_each_alone(&mut tally);
@@ -109,9 +109,9 @@ fn unpack(to: &Path) -> Result<()> {
 }
 
 /// Returns the directory names of the published library crates.
-pub fn libraries(tree: &Path) -> Result<Vec<String>> {
+fn libraries() -> Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(tree.join("crates"))? {
+    for entry in fs::read_dir(process::root().join("crates"))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if entry.path().join("src/lib.rs").exists()
@@ -124,24 +124,13 @@ pub fn libraries(tree: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Extracts a README's programs as rustdoc does: hidden lines are included, and `main` is added if missing.
-fn programs_of(page: &str) -> Vec<String> {
-    let blocks =
-        page.split("\n```rust").skip(1).filter_map(|rest| rest.split_once('\n')?.1.split("\n```").next());
-    let program = |block: &str| {
-        let lines: Vec<&str> = block.lines().map(|line| line.strip_prefix("# ").unwrap_or(line)).collect();
-        match lines.join("\n") {
-            text if text.contains("fn main(") => text,
-            text => format!("fn main() -> impl std::process::Termination {{\n{text}\n}}"),
-        }
-    };
-    blocks.map(program).collect()
-}
-
 /// Returns the name and source of each program in a crate's README.
 fn readme_programs(name: &str) -> Result<Vec<(String, String)>> {
     let page = fs::read_to_string(process::root().join("crates").join(name).join("README.md"))?;
-    Ok((1..).zip(programs_of(&page)).map(|(n, program)| (format!("readme-{name}-{n}"), program)).collect())
+    Ok((1..)
+        .zip(rust_blocks::programs(&page))
+        .map(|(n, program)| (format!("readme-{name}-{n}"), program))
+        .collect())
 }
 
 /// Returns a `[patch.crates-io]` section that points to the unpacked crates, which the registry does not
@@ -295,18 +284,5 @@ impl ExternalWorkspace {
         }
         ensure!(text.contains("ottla-log"), "the manifest lists no Ottla crate");
         Ok(text + &self.patches)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_block_of_rust_is_a_program() {
-        let page =
-            "# A\n```rust,no_run\nfn main() {}\n```\n```text\nno\n```\n```rust\none();\n# two();\n```\n";
-        let wrapped = "fn main() -> impl std::process::Termination {\none();\ntwo();\n}";
-        assert_eq!(programs_of(page), ["fn main() {}", wrapped]);
     }
 }

@@ -56,7 +56,3 @@ runs:
       if: inputs.stage == 'deny'
       with:
         tool: cargo-deny
-    - uses: taiki-e/install-action@v2
-      if: inputs.stage == 'gate' || inputs.stage == 'promise'
-      with:
-        tool: cargo-semver-checks

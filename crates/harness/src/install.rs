@@ -1,4 +1,4 @@
-//! Installs Python, npm, conda-forge and Cargo packages under `target/peers`, once for each list of requirements.
+//! Installs Python, npm and conda-forge packages under `target/peers`, once for each list of requirements.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -58,27 +58,6 @@ pub fn conda_program(program: &str, package: &str) -> Result<PathBuf> {
         process::checked(micromamba.arg(dir.join("conda")).arg(package), TIMEOUT).map(drop)
     })?;
     Ok(dir.join("conda/bin").join(program))
-}
-
-/// Returns the path of a program from crates.io. Unless it is on the path, this builds it. To save time, only the
-/// dependencies in `optimised` (`NAME` or `NAME@VERSION`) are optimised, whatever the program's own profiles say.
-pub fn cargo_program(name: &str, version: &str, optimised: &[&str]) -> Result<PathBuf> {
-    if let Some(installed) = machine::on_path(name) {
-        return Ok(installed);
-    }
-    let dir = process::target().join("peers").join(name);
-    once(&dir, version, || {
-        eprintln!("installing {name} {version} with Cargo");
-        let mut cargo = process::cargo();
-        cargo
-            .args(["install", "--quiet", "--locked", "--debug", name, "--version", version, "--root"])
-            .arg(&dir);
-        for (package, level) in optimised.iter().map(|package| (*package, 3)).chain([("*", 0)]) {
-            cargo.arg("--config").arg(format!("profile.dev.package.\"{package}\".opt-level={level}"));
-        }
-        process::stream(cargo.env("CARGO_PROFILE_DEV_DEBUG", "false").env_remove("CARGO_TARGET_DIR"))
-    })?;
-    Ok(dir.join("bin").join(name))
 }
 
 /// Returns a directory with the dependencies of a `package.json`.

@@ -8,5 +8,6 @@ pub mod fixtures;
 pub mod install;
 pub mod machine;
 pub mod process;
+pub mod rust_blocks;
 pub mod schema;
 pub mod tally;

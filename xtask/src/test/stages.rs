@@ -4,7 +4,7 @@ use anyhow::Result;
 use ottla_harness::machine::Need;
 
 use super::{checks, unit};
-use crate::{dist, packages, promise, sim};
+use crate::{dist, packages, sim};
 
 /// A group of tests that runs in a process of its own.
 pub struct Stage {
@@ -84,7 +84,7 @@ pub const STAGES: &[Stage] = {
         Stage { name: "it", tier: Test, build: Build::Tests, needs: &[], action: Action::BasicTests },
         compute("sim", Test, sim::short).after(Build::Tests),
         compute("tidy", Test, checks::tidy),
-        compute("api", Gate, promise::newest_release),
+        system("released-programs", Gate, &["it --set released-programs"]),
         system("it-clusters", Gate, &["it --set clusters"]),
         system("kafka", Gate, &["compat wire", "compat config", "compat disk", "compat mixed --short"])
             .needs(JAVA_AND_KCAT),
@@ -143,7 +143,6 @@ pub const STAGES: &[Stage] = {
         // No other stage depends on Confluent's Maven repository.
         system("registry-connect", Long, &["it --set registry-connect"]).needs(JAVA),
         system("franz-go", Long, &["compat franz-go"]).needs(&[Need::NewerGo]),
-        compute("promise", Long, promise::all_releases),
         compute("mutants", Long, sim::mutants),
         compute("reproducible", Long, dist::reproducible::check),
         compute("features", Long, checks::features),

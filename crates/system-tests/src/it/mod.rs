@@ -28,6 +28,7 @@ mod packages;
 mod quotas;
 mod registry;
 mod registry_security;
+mod released_programs;
 mod revocation;
 mod security;
 mod seeds;
@@ -58,6 +59,7 @@ pub use seeds::relay;
 /// The groups that test only Ottla, apart from the basic ones.
 const GROUPS: &[Group] = &[
     ("packages", packages::run),
+    ("released-programs", released_programs::run),
     ("cluster-dev", |tally| {
         cluster::dev(tally);
         Ok(())
@@ -179,6 +181,7 @@ const SETS: &[(&str, &[&str])] = &[
     ),
     ("tiered-faults", &["tiered", "tiered-faults"]),
     ("console", &["console"]),
+    ("released-programs", &["released-programs"]),
     (
         "long",
         &[
