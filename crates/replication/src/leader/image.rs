@@ -22,6 +22,12 @@ impl Leader {
             // committed.
             self.pending = None;
             self.partition_epoch = new.partition_epoch;
+            // A follower that the controller has removed, such as a damaged one, must not hold back the high watermark.
+            for remote in
+                self.remotes.iter_mut().filter(|it| self.isr.contains(&it.id) && !new.isr.contains(&it.id))
+            {
+                remote.begin_epoch(false, self.log_end, now_ms);
+            }
             self.isr = new.isr;
             self.recovery = new.recovery;
         }
