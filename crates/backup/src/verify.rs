@@ -1,16 +1,17 @@
-//! Reads every byte of a backup, and checks that every restore point has its batches.
+//! Reads every byte of a backup, and checks that every restore point has its batches, without a jump in their offsets.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_records::gaps::Jump;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
 use crate::backup::check_link;
 use crate::coverage::lacks;
 use crate::error::if_found;
-use crate::format::data::Directory;
+use crate::format::data::{Directory, Gaps};
 use crate::format::manifest::{DataRef, Entry, Floor, Manifest, Receipt};
 use crate::format::names::{DataId, Name, Origin};
 use crate::format::state::Changes;
@@ -55,6 +56,10 @@ struct Check<'a> {
     data: DataSet,
     /// The offsets that each copy has.
     copies: HashMap<u64, Vec<Range<i64>>>,
+    /// The only unexplained gap of a copy, or `None` if the copy shows that its source was compacted.
+    jumps: HashMap<u64, Option<Jump>>,
+    /// The topics that are compacted in a point so far.
+    compacted: HashSet<String>,
 }
 
 impl Backup {
@@ -65,6 +70,8 @@ impl Backup {
             result: Verified::default(),
             data: DataSet::default(),
             copies: HashMap::new(),
+            jumps: HashMap::new(),
+            compacted: HashSet::new(),
         };
         check.data_objects().await?;
         check.manifests().await?;
@@ -76,7 +83,7 @@ impl Backup {
     }
 }
 
-async fn read_data(backup: Backup, data: DataRef) -> Result<Directory> {
+async fn read_data(backup: Backup, data: DataRef) -> Result<(Directory, Vec<Gaps>)> {
     let object = backup.get_range(&data, 0..data.size as usize + 1).await?;
     Task::blocking(move || {
         let name = data.name();
@@ -89,7 +96,7 @@ async fn read_data(backup: Backup, data: DataRef) -> Result<Directory> {
         if !directory.pieces().all(|piece| is_listed(piece.copy)) {
             return Err(Error::damaged(&name, "its manifest does not list all of its copies"));
         }
-        directory.verify(&backup.codec, &name, &object).map(|()| directory)
+        directory.verify(&backup.codec, &name, &object).map(|gaps| (directory, gaps))
     })
     .await
 }
@@ -98,7 +105,9 @@ async fn read_orphan(backup: &Backup, name: Name) -> Result<()> {
     let (text, codec) = (name.text(), backup.codec.clone());
     let object = backup.get(&text).await?;
     Task::blocking(move || match name {
-        Name::Data(_) => Directory::of_object(&codec, &text, &object)?.verify(&codec, &text, &object),
+        Name::Data(_) => {
+            Directory::of_object(&codec, &text, &object)?.verify(&codec, &text, &object).map(drop)
+        }
         _ => codec.decode::<IgnoredAny>(&text, &object).map(drop),
     })
     .await
@@ -127,10 +136,16 @@ impl Check<'_> {
         let mut objects = Ahead::new(self.backup, self.backup.end, true, read_data);
         while self.goes_on() {
             let Some(next) = self.checked(objects.next().await)? else { continue };
-            let Some((data, directory)) = next else { break };
+            let Some((data, (directory, gaps))) = next else { break };
             self.data.insert(data.id);
-            for piece in directory.pieces() {
+            for (piece, gaps) in directory.pieces().zip(gaps) {
                 let ranges = self.copies.entry(piece.copy).or_default();
+                let is_explained = gaps.was_compacted || (gaps.is_at_start && ranges.is_empty());
+                if is_explained || gaps.jump.is_some() {
+                    // One damaged batch does not make a second gap.
+                    let jump = gaps.jump.filter(|_| !is_explained);
+                    self.jumps.entry(piece.copy).and_modify(|known| *known = None).or_insert(jump);
+                }
                 match ranges.last_mut().filter(|last| last.end == piece.from) {
                     Some(last) => last.end = piece.to,
                     None => ranges.push(piece.from..piece.to),
@@ -214,6 +229,10 @@ impl Check<'_> {
 
     /// Checks that the changed partitions of a point have their batches.
     fn point(&mut self, changes: &Changes) -> Result<()> {
+        for (name, topic) in changes.point.iter().flat_map(|point| &point.topics) {
+            let policy = topic.as_ref().and_then(|topic| topic.configs.get("cleanup.policy"));
+            self.compacted.extend(policy.filter(|policy| policy.contains("compact")).map(|_| name.clone()));
+        }
         for (key, saved) in changes.point.iter().flat_map(|point| &point.partitions) {
             // Other damage explains missing batches.
             let Some(saved) = saved.as_ref().filter(|_| self.result.problems.is_empty()) else { continue };
@@ -223,6 +242,17 @@ impl Check<'_> {
                     ranges.find(|range| range.contains(&span.start)).map_or(span.start, |range| range.end);
                 if end < span.end {
                     self.checked::<()>(Err(lacks(key, end)))?;
+                }
+                let jump = self
+                    .jumps
+                    .get(&copy)
+                    .and_then(Option::as_ref)
+                    .filter(|_| !self.compacted.contains(&key.0));
+                if let Some(jump) = jump.filter(|jump| jump.0.start < span.end && jump.0.end > span.start) {
+                    self.result.problems.push(format!(
+                        "{}-{} may lack records: {jump}; the source's log was probably damaged, so make a new backup",
+                        key.0, key.1
+                    ));
                 }
             }
         }

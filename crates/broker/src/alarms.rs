@@ -28,16 +28,19 @@ pub(crate) enum Alarm {
     LostSchemas,
     /// A replica has damaged records. It ends with the repair. The subject is the partition.
     DamagedLog,
+    /// A follower refuses the batches of its leader, because their offsets jump. The subject is the partition.
+    DamagedLeader,
 }
 
 impl Alarm {
-    const ALL: [(Alarm, &str); 6] = [
+    const ALL: [(Alarm, &str); 7] = [
         (Alarm::OfflineLog, "offline_log"),
         (Alarm::StrayLog, "stray_log"),
         (Alarm::InvalidSetting, "invalid_setting"),
         (Alarm::LostCheckpoint, "lost_checkpoint"),
         (Alarm::LostSchemas, "lost_schemas"),
         (Alarm::DamagedLog, "damaged_log"),
+        (Alarm::DamagedLeader, "damaged_leader"),
     ];
 }
 

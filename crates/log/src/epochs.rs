@@ -25,6 +25,13 @@ pub struct EpochEntry {
     pub start_offset: Offset,
 }
 
+/// Returns the epoch of the record at `offset`, unless that precedes the first entry.
+#[inline]
+pub(crate) fn epoch_at(entries: &[EpochEntry], offset: Offset) -> Option<LeaderEpoch> {
+    let begun = entries.partition_point(|entry| entry.start_offset <= offset);
+    begun.checked_sub(1).map(|at| entries[at].epoch)
+}
+
 /// The epochs of a log, ascending in both fields.
 #[derive(Debug)]
 pub(crate) struct Epochs {
@@ -307,8 +314,14 @@ impl Epochs {
 
     /// The epoch of the record at `offset`.
     pub(crate) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        let begun = self.entries.partition_point(|entry| entry.start_offset <= offset);
-        begun.checked_sub(1).map(|at| self.entries[at].epoch)
+        epoch_at(&self.entries, offset)
+    }
+
+    /// Returns the entries that decide the epochs of `offsets`.
+    pub(crate) fn covering(&self, offsets: std::ops::Range<Offset>) -> &[EpochEntry] {
+        let begun = self.entries.partition_point(|entry| entry.start_offset <= offsets.start);
+        let later = self.entries[begun..].partition_point(|entry| entry.start_offset < offsets.end);
+        &self.entries[begun.saturating_sub(1)..begun + later]
     }
 
     /// Releases unused memory.

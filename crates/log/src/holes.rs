@@ -29,6 +29,15 @@ impl fmt::Display for Hole {
     }
 }
 
+/// The reason why a segment awaits an [examination](crate::Examination).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Doubt {
+    /// Its offset or time index is wrong. Only some lookups fail, so the log does not count as damaged.
+    Lookups,
+    /// Its batches or its transaction index are damaged, or its file is new and has no indexes yet.
+    Contents,
+}
+
 /// What a scan has found in a segment.
 #[derive(Debug, Clone)]
 pub(crate) struct SegmentDamage {
@@ -38,6 +47,8 @@ pub(crate) struct SegmentDamage {
     pub(crate) end: Offset,
     /// The size of the file before it was damaged, if it is known.
     pub(crate) expected_size: Option<u32>,
+    /// Whether the holes are only on the disk, and the page cache still had the whole file.
+    pub(crate) is_cached: bool,
 }
 
 impl SegmentDamage {
@@ -47,6 +58,7 @@ impl SegmentDamage {
             end: offsets.end,
             holes: vec![Hole { offsets, bytes: 0..size, reason }],
             expected_size: None,
+            is_cached: false,
         }
     }
 }

@@ -8,7 +8,7 @@
 //! * An append is in the page cache when it returns, and durable after a flush: [`Log::flush`], or
 //!   [`Log::flush_work`] with the directory's [`Flusher`] to flush many logs together.
 //! * A read returns a [`Slice`], a byte range of a file, which can be copied or sent to a socket without the
-//!   log's lock.
+//!   log's lock. Its batches are verified first.
 //! * The first failed write or fsync takes the directory offline, because the state on disk is then unknown.
 //!   A full disk does not: the append is rolled back and fails.
 
@@ -31,6 +31,7 @@ mod producers;
 mod segment;
 mod slice;
 mod truncations;
+mod verify;
 mod walk;
 
 #[cfg(any(test, feature = "async"))]
@@ -52,9 +53,9 @@ pub use holes::Hole;
 pub use index::AbortedTxn;
 pub use log::{
     Appended, CheckedSegment, Compaction, CompactionCounts, CompactionRules, CompactionStep,
-    CompactionThrottle, Compactor, Deleted, Dirtiness, ExportedSegment, Fetched, LeaderAppend, LoadReport,
-    Log, LogIdentity, LogPrefix, Offered, OpenOptions, ReadUpTo, Repair, Replaced, Replicated, Rewrite,
-    RewriteStep, Rewritten, SegmentCheck, TimestampOffset,
+    CompactionThrottle, Compactor, Deleted, Dirtiness, Examination, ExportedSegment, Fetched, LeaderAppend,
+    LoadReport, Log, LogIdentity, LogPrefix, Offered, OpenOptions, ReadUpTo, Repair, Replaced, Replicated,
+    Rewrite, RewriteStep, Rewritten, SegmentCheck, TimestampOffset,
 };
 /// Re-exported so that users of [`CommitLog`] need no direct dependency on `ottla-records`.
 pub use ottla_records::{Compression, Header, NewRecord, Record};

@@ -1,17 +1,23 @@
 //! A log segment with its indexes (Kafka: `LogSegment`). It handles offsets and positions, not producers or
 //! epochs.
 
+use std::ops::Range;
+
 use ottla_records::ids::{NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 
 use crate::config::LogConfig;
 use crate::dir::{LogDir, RemovalReason};
 use crate::error::Error;
-use crate::holes::{Hole, SegmentDamage};
+use crate::holes::{Doubt, Hole, SegmentDamage};
 use crate::index::{AbortedIndex, Entry, FileKind, Index, OffsetEntry, SegmentFiles, TimeEntry};
-use crate::walk::{Head, Heads};
+use crate::verify::{Bounds, LARGE_BATCH, Previous, base_offset};
+use crate::walk::{Batches, Head, Heads};
 
 /// The largest segment size, limited by the position field of an index entry.
 pub(crate) const MAX_SIZE: u32 = i32::MAX as u32;
+
+/// The read size of a lookup that verifies the batches from an index entry on.
+const SEEK_CHUNK: usize = 8 << 10;
 
 /// The size of the smallest log entry: a magic 0 message without key or value.
 const SMALLEST_BATCH: u32 = 26;
@@ -39,6 +45,10 @@ pub(crate) struct Segment {
     is_time_index_checked: bool,
     /// Its holes, if it is damaged. The indexes cover the valid batches.
     pub(crate) damage: Option<Box<SegmentDamage>>,
+    /// Why it awaits an [examination](crate::Examination).
+    pub(crate) doubt: Option<Doubt>,
+    /// Whether its transaction index was built from an [incomplete state](crate::Log::is_state_incomplete).
+    pub(crate) is_index_partial: bool,
 }
 
 /// The largest timestamp of a segment.
@@ -57,6 +67,7 @@ pub(crate) struct Located {
     pub(crate) position: u32,
     /// Bytes of the batch.
     pub(crate) size: u32,
+    pub(crate) previous: Previous,
 }
 
 impl Segment {
@@ -81,9 +92,14 @@ impl Segment {
             }
         }
         result?;
+        Ok(Segment::empty(files, now_ms))
+    }
+
+    /// A segment without batches, whose files are not touched.
+    pub(crate) fn empty(files: SegmentFiles<'_>, now_ms: i64) -> Segment {
         let mut segment = Segment::unchecked(files, 0, now_ms);
         segment.latest = Some(segment.no_timestamp());
-        Ok(segment)
+        segment
     }
 
     /// A segment whose log file has `size` bytes, with empty indexes.
@@ -103,6 +119,8 @@ impl Segment {
             swapped: files.swapped,
             is_time_index_checked: false,
             damage: None,
+            doubt: None,
+            is_index_partial: false,
         }
     }
 
@@ -240,45 +258,62 @@ impl Segment {
         last_offset: Offset,
         max_timestamp: TimestampMs,
     ) -> Result<(), Error> {
+        self.latest(files)?;
+        self.index_batch(interval, size, last_offset, max_timestamp);
+        self.offsets.write_if_due(files)?;
+        self.times.write_if_due(files)
+    }
+
+    /// Does what [`Segment::appended`] does in memory, for a segment that began [empty](Segment::empty).
+    pub(crate) fn index_batch(
+        &mut self,
+        interval: u32,
+        size: u32,
+        last_offset: Offset,
+        max_timestamp: TimestampMs,
+    ) {
         if self.size == 0 {
             self.first_timestamp = Some(max_timestamp);
         }
-        let mut latest = self.latest(files)?;
-        if max_timestamp > latest.timestamp {
-            latest = Latest { timestamp: max_timestamp, offset: last_offset, ..latest };
+        if let Some(latest) = self.latest.as_mut().filter(|latest| max_timestamp > latest.timestamp) {
+            *latest = Latest { timestamp: max_timestamp, offset: last_offset, ..*latest };
         }
         let position = self.size;
         self.size += size;
         self.synced = false;
-        let due = self.bytes_since_index > interval;
-        if due {
+        if self.bytes_since_index > interval {
             self.bytes_since_index = 0;
+            self.offsets.push(OffsetEntry { offset: self.entry(last_offset), position });
+            self.index_time();
         }
         self.bytes_since_index = self.bytes_since_index.saturating_add(size);
-        self.latest = Some(latest);
-        if due {
-            let offset = self.entry(last_offset);
-            self.offsets.push(files, OffsetEntry { offset, position })?;
-            self.index_time(files)?;
-        }
-        Ok(())
     }
 
     /// Adds the largest timestamp to the time index, if it is larger than the last one there.
-    fn index_time(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
-        let latest = self.latest(files)?;
-        if latest.timestamp > latest.indexed {
-            let offset = self.entry(latest.offset);
-            self.times.push(files, TimeEntry { timestamp: latest.timestamp, offset })?;
+    fn index_time(&mut self) {
+        if let Some(latest) = self.latest.filter(|latest| latest.timestamp > latest.indexed) {
+            self.times.push(TimeEntry { timestamp: latest.timestamp, offset: self.entry(latest.offset) });
             self.latest = Some(Latest { indexed: latest.timestamp, ..latest });
         }
-        Ok(())
+    }
+
+    /// Replaces the index files with the entries of a segment that was [indexed](Segment::index_batch) in memory.
+    pub(crate) fn replace_indexes(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        self.index_time();
+        files.create(FileKind::OffsetIndex)?;
+        files.create(FileKind::TimeIndex)?;
+        self.aborted.replace_file(files)?;
+        // On a full disk the entries stay in memory. The log can still be read, and its segments deleted.
+        match self.aborted.write(files).and_then(|()| self.finish(files)) {
+            Err(Error::DiskFull { .. }) => Ok(()),
+            written => written,
+        }
     }
 
     /// Completes the indexes of a segment that is no longer active.
     pub(crate) fn finish(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         files.cached(FileKind::Log).and_then(|file| file.upgrade()).inspect(|file| file.appends_ended());
-        self.index_time(files)?;
+        self.index_time();
         self.aborted.finish(files)?;
         self.write_indexes(files)
     }
@@ -372,55 +407,94 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns the indexed position from which to scan for `offset`.
+    /// Returns the position of the last indexed batch that ends at or before `offset`, as the index has it.
     pub(crate) fn floor(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<u32, Error> {
-        let Some(target) = offset.checked_sub(self.base).filter(|target| *target > 0) else { return Ok(0) };
-        let entry = self.offsets.last_before(files, |entry| i64::from(entry.offset) <= target)?;
-        Ok(entry.map_or(0, |entry| entry.position))
+        Ok(self.entry_before(files, offset.saturating_add(1))?.map_or(0, |entry| entry.position))
+    }
+
+    fn entry_before(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<Option<OffsetEntry>, Error> {
+        let Some(target) = offset.checked_sub(self.base).filter(|target| *target > 0) else {
+            return Ok(None);
+        };
+        self.offsets.last_before(files, |entry| i64::from(entry.offset) < target)
     }
 
     /// The first batch whose last offset is `offset` or larger. Fails if that one may be in a hole.
-    pub(crate) fn locate(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<Option<Located>, Error> {
-        let indexed = self.floor(files, offset)?;
-        if indexed >= self.size.max(1) {
+    ///
+    /// The offset index is only a hint. It names a batch before `offset`, so that a wrong entry cannot skip the wanted batch unnoticed.
+    pub(crate) fn locate(
+        &self,
+        files: SegmentFiles<'_>,
+        bounds: Bounds<'_>,
+        offset: Offset,
+    ) -> Result<Option<Located>, Error> {
+        let entry = self.entry_before(files, offset)?.filter(|entry| entry.position > 0);
+        let mut position = entry.map_or(0, |entry| entry.position);
+        if position >= self.size.max(1) {
             return Err(files.corrupt(FileKind::OffsetIndex, 0, "an entry leads beyond the log file"));
         }
-        let walk = |bytes: std::ops::Range<u32>| {
-            if bytes.is_empty() {
-                return Ok(None);
-            }
-            let file = files.file(FileKind::Log)?;
-            let mut heads = Heads::new(files, &*file, bytes.start, bytes.end);
-            while let Some(head) = heads.next()? {
-                // A compressed message of the old formats does not state its first offset.
-                let is_indexed =
-                    head.position == indexed && indexed > 0 && head.leader_epoch != NO_LEADER_EPOCH;
-                if is_indexed && head.base_offset > offset {
-                    return Err(files.corrupt(FileKind::OffsetIndex, 0, "an entry leads to a later batch"));
+        let find = |bytes: Range<u32>| {
+            let found = self.find(files, bounds, bytes, offset)?;
+            // Kafka 1 and earlier indexed a batch's first offset, which a compressed message of the old formats does not state.
+            match found.zip(entry) {
+                Some(((located, Some(base)), entry))
+                    if located.position == entry.position && base != self.base + i64::from(entry.offset) =>
+                {
+                    Err(files.corrupt(FileKind::OffsetIndex, 0, "an entry leads to a later batch"))
                 }
-                if head.last_offset >= offset {
-                    return Ok(Some(Located { position: head.position, size: head.size }));
-                }
+                _ => Ok(found.map(|(located, _)| located)),
             }
-            Ok(None)
         };
-        let mut position = indexed;
         for hole in self.holes() {
             if hole.offsets.end > offset {
-                if let Some(located) = walk(position..hole.bytes.start)? {
+                if let Some(located) = find(position..hole.bytes.start)? {
                     return Ok(Some(located));
                 }
                 if !hole.offsets.is_empty() {
-                    return Err(Error::corrupt(
-                        &files.path_of(FileKind::Log),
-                        hole.bytes.start.into(),
-                        hole.to_string(),
-                    ));
+                    let path = files.path_of(FileKind::Log);
+                    return Err(Error::corrupt(&path, hole.bytes.start.into(), hole.to_string()));
                 }
             }
             position = position.max(hole.bytes.end);
         }
-        walk(position..self.size)
+        find(position..self.size)
+    }
+
+    /// Finds that batch in `bytes`, and returns it with its base offset if it states one.
+    ///
+    /// The headers alone are trusted if they show a batch that begins at `offset`, where the previous one ends. Any other result
+    /// could come from a damaged header, so the batches on the way are then verified.
+    fn find(
+        &self,
+        files: SegmentFiles<'_>,
+        bounds: Bounds<'_>,
+        bytes: Range<u32>,
+        offset: Offset,
+    ) -> Result<Option<(Located, Option<Offset>)>, Error> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let file = files.file(FileKind::Log)?;
+        let mut heads = Heads::new(files, &*file, bytes.start, bytes.end);
+        while let (previous, Some(head)) = (heads.previous(), heads.next()?) {
+            if [previous.end, head.base_offset] == [offset; 2] && head.size as usize <= LARGE_BATCH {
+                return Ok(Some((
+                    Located { position: head.position, size: head.size, previous },
+                    Some(offset),
+                )));
+            }
+            if head.last_offset >= offset {
+                break;
+            }
+        }
+        let mut batches = Batches::new(&files, &*file, bytes, bounds).reading(SEEK_CHUNK, Vec::new());
+        while let (previous, Some((position, entry))) = (batches.previous(), batches.next()?) {
+            if entry.last_offset() >= offset {
+                let located = Located { position, size: entry.bytes().len() as u32, previous };
+                return Ok(Some((located, entry.as_batch().map(|_| base_offset(&entry)))));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the segment's end offset, or its base offset if it is empty. Fails with [`Error::Corrupt`] if
@@ -429,46 +503,64 @@ impl Segment {
     /// Apache Kafka 3 writes one entry for all batches of a follower's or the cleaner's append: the last one's offset with the
     /// first one's position. Kafka 1 and earlier wrote the first offset.
     pub(crate) fn next_offset(&self, files: SegmentFiles<'_>) -> Result<Offset, Error> {
+        self.tail(files).map(|(end, _)| end)
+    }
+
+    /// Like [`Segment::next_offset`], and also returns whether the last batch follows a gap.
+    pub(crate) fn tail(&self, files: SegmentFiles<'_>) -> Result<(Offset, bool), Error> {
         if let Some(damage) = &self.damage {
-            return Ok(damage.end);
+            return Ok((damage.end, false));
         }
         if self.size == 0 {
-            return Ok(self.base);
+            return Ok((self.base, false));
         }
         let indexed = self.offsets.last(files)?;
         let position = indexed.map_or(0, |entry| entry.position);
         let file = files.file(FileKind::Log)?;
         let mut heads = Heads::new(files, &*file, position, self.size);
         let mut unmatched = indexed.map(|entry| self.base + i64::from(entry.offset));
-        let mut next = self.base;
+        let (mut next, mut follows_gap) = (self.base, false);
         while let Some(Head { base_offset, last_offset, leader_epoch, .. }) = heads.next()? {
             // A compressed message of the old formats does not state its first offset.
             let is_legacy = leader_epoch == NO_LEADER_EPOCH && base_offset == last_offset;
             unmatched
                 .take_if(|it| [base_offset, last_offset].contains(it) || (is_legacy && *it < last_offset));
+            follows_gap = base_offset > next && !is_legacy && (next > self.base || position == 0);
             next = last_offset.saturating_add(1);
         }
         // An entry for position 0 is the padding of an index that Apache Kafka did not close.
         if unmatched.is_some() || (indexed.is_some() && position == 0) {
             return Err(files.corrupt(FileKind::OffsetIndex, 0, "its last entry leads to another batch"));
         }
-        Ok(next)
+        Ok((next, follows_gap))
     }
 
-    /// Returns the position from which to scan for the first record at or after both `timestamp` and offset
-    /// `from`.
+    /// Returns an offset before which no record has `timestamp` or a later one.
+    ///
+    /// One wrong entry of the time index must not skip records. So this takes the entry before the one that the search finds, and
+    /// only if the two are in order and its batch has its timestamp.
     pub(crate) fn floor_of_time(
         &self,
         files: SegmentFiles<'_>,
+        bounds: Bounds<'_>,
         timestamp: TimestampMs,
-        from: Offset,
-    ) -> Result<u32, Error> {
-        let entry = self.times.last_before(files, |entry| entry.timestamp <= timestamp)?;
-        let offset = entry.map_or(self.base, |entry| self.base + i64::from(entry.offset));
-        if self.is_time_index_checked && entry.is_some() && self.locate(files, offset)?.is_none() {
-            return Err(files.corrupt(FileKind::TimeIndex, 0, "an entry leads beyond the log file"));
+    ) -> Result<Offset, Error> {
+        let earlier = self.times.partition_point(files, |entry| entry.timestamp < timestamp)?;
+        let Some(at) = earlier.checked_sub(2) else { return Ok(self.base) };
+        let (entry, next) = (self.times.get(files, at)?, self.times.get(files, at + 1)?);
+        let offset = self.base + i64::from(entry.offset);
+        if entry.timestamp < next.timestamp
+            && entry.offset < next.offset
+            && let Some(located) = self.locate(files, bounds, offset)?
+        {
+            let file = files.file(FileKind::Log)?;
+            let head = Heads::new(files, &*file, located.position, self.size).next()?;
+            if head.is_some_and(|head| head.max_timestamp == entry.timestamp) {
+                return Ok(offset);
+            }
         }
-        self.floor(files, offset.max(from))
+        let position = u64::from(at) * TimeEntry::SIZE as u64;
+        Err(files.corrupt(FileKind::TimeIndex, position, "an entry does not match the log file"))
     }
 
     /// Returns the last offset of the first indexed batch at or after `position`.
@@ -488,10 +580,11 @@ impl Segment {
     pub(crate) fn truncate_to(
         &mut self,
         files: SegmentFiles<'_>,
+        bounds: Bounds<'_>,
         offset: Offset,
         now_ms: i64,
     ) -> Result<u32, Error> {
-        let located = self.locate(files, offset)?;
+        let located = self.locate(files, bounds, offset)?;
         let target = offset - self.base;
         let offsets = self.offsets.partition_point(files, |entry| i64::from(entry.offset) < target)?;
         let times = self.times.partition_point(files, |entry| i64::from(entry.offset) < target)?;
@@ -501,6 +594,7 @@ impl Segment {
         self.synced = false;
         self.bytes_since_index = 0;
         self.latest = None;
+        self.is_time_index_checked = false;
         let cut = match located {
             None => 0,
             Some(Located { position, .. }) => {
@@ -515,19 +609,22 @@ impl Segment {
             self.created_ms = now_ms;
             self.first_timestamp = None;
         }
-        self.find_latest(files)?;
+        self.find_latest(files, bounds)?;
         Ok(cut)
     }
 
     /// Recomputes the largest timestamp from the last time index entry and the batches after it.
-    fn find_latest(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+    fn find_latest(&mut self, files: SegmentFiles<'_>, bounds: Bounds<'_>) -> Result<(), Error> {
         let mut latest = self.latest(files)?;
-        let position = self.floor(files, latest.offset)?;
-        let file = files.file(FileKind::Log)?;
-        let mut heads = Heads::new(files, &*file, position, self.size);
-        while let Some(head) = heads.next()? {
-            if head.max_timestamp > latest.timestamp {
-                latest = Latest { timestamp: head.max_timestamp, offset: head.last_offset, ..latest };
+        if let Some(first) = self.locate(files, bounds, latest.offset)? {
+            let file = files.file(FileKind::Log)?;
+            let mut batches =
+                Batches::new(&files, &*file, first.position..self.size, bounds).after(first.previous);
+            while let Some((_, entry)) = batches.next()? {
+                if entry.max_timestamp() > latest.timestamp {
+                    latest =
+                        Latest { timestamp: entry.max_timestamp(), offset: entry.last_offset(), ..latest };
+                }
             }
         }
         self.latest = Some(latest);

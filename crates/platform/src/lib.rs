@@ -17,11 +17,11 @@ use portable as selected;
 pub use listen::listen;
 pub use selected::{
     abstract_socket_address, coarse_time_ms, cpu_limit, cpu_seconds, current_thread_id,
-    disable_transparent_huge_pages, disk_bytes, exit_with_parent, is_thread_runnable, limit_unsent_bytes,
-    load_sequentially, local_addresses, memory, open_descriptors, port_usage, preallocate,
-    process_environment, processes_with_argument, raise_open_file_limit, read_cached, read_without_caching,
-    reserve_ports, resident_bytes, send, send_file, start_time_seconds, start_writeback, sync_file_system,
-    sync_tree, system_reports,
+    disable_transparent_huge_pages, disk_bytes, drop_cached, exit_with_parent, is_thread_runnable,
+    limit_unsent_bytes, load_sequentially, local_addresses, memory, open_descriptors, port_usage,
+    preallocate, process_environment, processes_with_argument, raise_open_file_limit, read_cached,
+    read_from_disk, reserve_ports, resident_bytes, send, send_file, start_time_seconds, start_writeback,
+    sync_file_system, sync_tree, system_reports,
 };
 
 /// Whether the crate root exports the [`portable`] implementation.

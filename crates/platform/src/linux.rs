@@ -23,7 +23,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::{Memory, PortOwner, PortUsage, ProcessInfo, ReservedPorts};
 pub use data::{
-    limit_unsent_bytes, load_sequentially, read_cached, read_without_caching, send, send_file,
+    drop_cached, limit_unsent_bytes, load_sequentially, read_cached, read_from_disk, send, send_file,
     start_writeback,
 };
 pub use sync::{sync_file_system, sync_tree};

@@ -233,3 +233,20 @@ fn a_sequential_load_caches_every_page_and_stops_at_the_end_of_the_file() {
     });
     assert!(read == contents[1000..]);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_read_from_the_disk_takes_any_range() {
+    use std::io::Write as _;
+
+    let mut file = tempfile::tempfile().unwrap();
+    let contents: Vec<u8> = (0..20_000).map(|at| (at % 251) as u8).collect();
+    file.write_all(&contents).unwrap();
+    for (start, len) in
+        [(0, 4096), (1, 4096), (4095, 2), (8192, 20_000), (19_999, 5), (20_000, 1), (30_000, 1), (7, 0)]
+    {
+        let mut read = vec![0; len];
+        let count = crate::linux::read_from_disk(&file, &mut read, start as u64).unwrap();
+        assert!(read[..count] == contents[start.min(20_000)..(start + len).min(20_000)], "{len} at {start}");
+    }
+}

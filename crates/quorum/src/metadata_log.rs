@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_log::{Log, LogConfig, LogDir, OpenOptions, PartitionDir, ReadUpTo, Replicated};
 use ottla_raft::{Control, Election, History, LogView, Restored, SnapshotId};
-use ottla_records::BatchIter;
 use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 
 use crate::batches::{self, MetadataError};
@@ -175,25 +174,16 @@ impl MetadataLog {
     /// Reads up to `max_bytes`, starting with the batch that contains `from`. Returns at least one complete
     /// batch.
     pub(crate) fn read(&self, from: Offset, max_bytes: usize) -> Result<Bytes, QuorumError> {
-        let fetched = self.log.read(from, max_bytes, true, ReadUpTo::LogEnd)?;
-        let bytes = fetched.slice.to_vec().map_err(|source| ottla_log::Error::Io {
-            action: "read",
-            path: self.log.path().to_owned(),
-            source,
-        })?;
-        Ok(bytes.into())
+        Ok(self.log.begin_read(from, max_bytes, true, ReadUpTo::LogEnd)?.slice.to_vec()?.into())
     }
 
-    /// Builds an error with the file and position of the first corrupt batch at or after `from`.
+    /// Builds an error with the file and position of the batches from `from` on, whose records cannot be decoded.
     fn damage(&self, from: Offset, source: MetadataError) -> QuorumError {
-        let fetched = match self.log.read(from, SCAN_BYTES, true, ReadUpTo::LogEnd) {
+        let fetched = match self.log.begin_read(from, SCAN_BYTES, true, ReadUpTo::LogEnd) {
             Ok(fetched) => fetched,
             Err(error) => return error.into(),
         };
-        let bytes = fetched.slice.to_vec().unwrap_or_default();
-        let wrong = BatchIter::verified(&bytes).find_map(Result::err);
-        // If every batch verifies, the damage is in the records of one of them.
-        let position = fetched.slice.position() + wrong.map_or(0, |error| error.position as u64);
+        let position = fetched.slice.position();
         let base = self.log.segments().map(|(base, _)| base).take_while(|base| *base <= from).last();
         let file = self.log.path().join(format!("{:020}.log", base.unwrap_or_default()));
         QuorumError::Damaged { file, position, source }

@@ -10,6 +10,7 @@ pub mod coordinator;
 pub mod crc;
 pub mod entry;
 pub mod fuzz;
+pub mod gaps;
 pub mod legacy;
 pub mod record;
 pub mod validate;

@@ -161,10 +161,13 @@ impl Replica {
 }
 
 /// Reads batches from `offset` on. Returns none if they are damaged, which is a difference from the leader's.
-fn read(log: &Log, offset: i64, max_bytes: usize) -> std::io::Result<Vec<u8>> {
-    match log.read(offset, max_bytes.max(1), true, ReadUpTo::LogEnd) {
+fn read(log: &Log, offset: i64, max_bytes: usize) -> Result<Vec<u8>, Error> {
+    match log
+        .begin_read(offset, max_bytes.max(1), true, ReadUpTo::LogEnd)
+        .and_then(|read| read.slice.to_vec())
+    {
         Err(Error::Corrupt { .. }) => Ok(Vec::new()),
-        read => read.map_err(std::io::Error::other)?.slice.to_vec(),
+        read => read,
     }
 }
 

@@ -21,7 +21,7 @@ pub struct FetchRead {
     pub last_stable_offset: i64,
     /// The log start offset.
     pub log_start_offset: i64,
-    /// The records, if there are any for this reader.
+    /// The records, if there are any for this reader. They may still have to be [verified](Slice::verify).
     pub slice: Option<Slice>,
     /// Producer id and first offset of the aborted transactions in the slice.
     pub aborted: Vec<(i64, i64)>,
@@ -36,6 +36,8 @@ pub struct FetchRead {
     /// Whether the slice comes from a segment other than the active one. A read never crosses a segment
     /// boundary, so waiting for more bytes would not help.
     pub is_cut_short: bool,
+    /// Whether the topic is compacted, so that a reader expects gaps.
+    pub is_compacted: bool,
 }
 
 impl FetchRead {
@@ -191,6 +193,7 @@ impl Replica {
             behind: false,
             joining,
             is_cut_short: false,
+            is_compacted: log.config().compact,
         };
         let (up_to, until) = match reader {
             Reader::Replica { .. } => (end, ReadUpTo::LogEnd),
@@ -209,16 +212,13 @@ impl Replica {
         {
             return Ok(read);
         }
-        let fetched = log.read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
+        let fetched = log.begin_read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
             ReadError::of_log(error, |error| match log.is_damaged() {
                 // The repair has reported the damage, and the reader retries until it ends.
                 true => debug!("failed to read from partition {self:?}: {error}"),
                 false => error!("failed to read from partition {self:?}: {error}"),
             })
         })?;
-        if self.fetch_watch.is_suspect(fetch.offset, host.now_ms()) {
-            log.suspect_range(fetch.offset, fetched.slice.len() as u32);
-        }
         read.fill(fetched, fetch.offset < log.active_base());
         Ok(read)
     }

@@ -3,6 +3,7 @@
 
 use ottla_log::{AppendError, Error, Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
+use ottla_records::gaps::Jump;
 use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
 use ottla_replication::follower::{
@@ -45,6 +46,8 @@ pub struct Fetched<'a> {
     pub high_watermark: i64,
     /// The leader's log start offset.
     pub log_start: i64,
+    /// Whether the leader has verified that its log lacks the offsets that are missing before or between the batches.
+    pub has_gaps: bool,
 }
 
 /// What remains of a truncation that failed after it had removed records. A retry finds nothing left to truncate.
@@ -174,6 +177,7 @@ impl Replica {
             self.compare_copied_tail(request, response, host);
             return 0;
         }
+        let has_gaps = response.is_ok_and(|fetched| fetched.has_gaps);
         let (response, records) = match response {
             Err(error) => (FetchResult::Error(fetch_error(error)), &[][..]),
             Ok(Fetched { diverging: Some(mut end), log_start, .. }) => {
@@ -204,6 +208,11 @@ impl Replica {
             FetchResult::Records { high_watermark, .. } => high_watermark,
             _ => -1,
         };
+        if let (Step::Append(_), FetchResult::Records { log_start, .. }) = (step, response)
+            && !self.accepts_offsets(records, (request.offset, log_start), has_gaps, host)
+        {
+            return 0;
+        }
         let bytes = self.apply_step(step, records, leader_watermark, host);
         if let (Step::Append(_), FetchResult::Records { log_start, .. }, Some(log)) =
             (step, response, &self.log)
@@ -211,6 +220,33 @@ impl Replica {
             self.log_start.want(log_start.min(log.log_start()));
         }
         bytes
+    }
+
+    /// Returns the offsets that the leader has left out of its last response, and that keep this follower from going on.
+    #[must_use]
+    pub fn refused_jump(&self) -> Option<&Jump> {
+        self.refused_jump.as_deref().filter(|_| self.log.is_some() && self.follower().is_some())
+    }
+
+    /// Checks that fetched batches continue at the fetch offset. Otherwise they are fetched again later, perhaps from another leader.
+    fn accepts_offsets(
+        &mut self,
+        records: &[u8],
+        (offset, log_start): (i64, i64),
+        has_gaps: bool,
+        host: &impl Host,
+    ) -> bool {
+        let (Some(log), Role::Follows(follower)) = (&self.log, &mut self.role) else { return true };
+        self.continuity.was_compacted |= log.config().compact || log.first_dirty() > log.local_log_start();
+        let checked = match has_gaps {
+            true => Ok(()),
+            false => self.continuity.check(records, offset, log_start),
+        };
+        self.refused_jump = checked.err().map(Box::new);
+        if self.refused_jump.is_some() {
+            follower.retry_append_later(host.now_ms());
+        }
+        self.refused_jump.is_none()
     }
 
     /// Handles the leader's ListOffsets response.
@@ -443,7 +479,7 @@ fn start_if_all_remote(log: &Log) -> Option<i64> {
 /// Rounds `offset` down to the start of its batch, but not below the log start offset. Returns `None` if no local
 /// batch can be read there.
 fn batch_start(log: &Log, offset: i64) -> Option<i64> {
-    let bytes = log.read(offset, 1, true, ReadUpTo::LogEnd).ok()?.slice.to_vec().ok()?;
+    let bytes = log.begin_read(offset, 1, true, ReadUpTo::LogEnd).ok()?.slice.to_vec().ok()?;
     let (first, _) = span(&bytes).ok()??;
     Some(first.max(log.log_start()).min(offset))
 }

@@ -65,8 +65,8 @@ fn scan(log: &Log, from: i64) -> Outcome<(i64, i64)> {
     const MAX_BYTES: usize = 8 << 20;
     let from = from.max(log.log_start()).min(log.log_end());
     let from = if log.is_remote(from) { log.local_log_start() } else { from };
-    let slice = log.read(from, MAX_BYTES, true, ReadUpTo::LogEnd).map_err(storage)?.slice;
-    let batches = slice.to_vec().map_err(|why| AppendRejection::Storage(why.to_string()))?;
+    let slice = log.begin_read(from, MAX_BYTES, true, ReadUpTo::LogEnd).map_err(storage)?.slice;
+    let batches = slice.to_vec().map_err(storage)?;
     Ok((from, gapless_end(&batches, from)))
 }
 

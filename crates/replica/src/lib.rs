@@ -10,7 +10,6 @@ mod deprecated;
 mod effects;
 mod end_gap;
 mod fetch;
-mod fetch_watch;
 mod flush;
 mod follow;
 mod host;

@@ -175,8 +175,8 @@ impl Replica {
         Some((log.log_start(), end))
     }
 
-    /// Reads batches from `offset` for a coordinator that is loading: at least one complete batch, and the
-    /// last may be incomplete. Reads up to the log end offset, because a leader will commit the records above
+    /// Reads batches from `offset` for a coordinator that is loading. [`Slice::to_vec`] then gives at least one
+    /// batch. Reads up to the log end offset, because a leader will commit the records above
     /// its high watermark. Returns `None` if the replica is closed.
     ///
     /// # Errors
@@ -186,7 +186,7 @@ impl Replica {
             true => ReadUpTo::HighWatermark,
             false => ReadUpTo::LogEnd,
         };
-        let read = self.log.as_ref()?.read(offset, max_bytes, true, up_to);
+        let read = self.log.as_ref()?.begin_read(offset, max_bytes, true, up_to);
         Some(read.map(|fetched| fetched.slice))
     }
 

@@ -109,7 +109,8 @@ impl Replica {
         if from < bound {
             let up_to = if read_committed { ReadUpTo::LastStableOffset } else { ReadUpTo::HighWatermark };
             let (max_bytes, at_least_one) = source.limits();
-            let fetched = log.read(from, max_bytes, at_least_one, up_to).map_err(RemoteReadError::Local)?;
+            let fetched =
+                log.begin_read(from, max_bytes, at_least_one, up_to).map_err(RemoteReadError::Local)?;
             read.fill(fetched, true);
         }
         Poll::Ready(Ok(()))

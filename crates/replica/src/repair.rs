@@ -9,7 +9,7 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
-use ottla_log::{CheckedSegment, Error, Log, Offered, ReadUpTo, Rewrite, RewriteStep, Slice};
+use ottla_log::{CheckedSegment, Error, Examination, Log, Offered, ReadUpTo, Rewrite, RewriteStep, Slice};
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
 use ottla_replication::follower::Fetch;
@@ -59,25 +59,46 @@ pub(crate) struct RepairState {
 /// One repair of one replica. It can be dropped between steps, and then starts again.
 #[derive(Debug, Default)]
 pub struct Repairing {
-    rewrite: Option<Rewrite>,
-    /// The result of the rewrite's last step.
-    progress: Option<RewriteStep>,
+    state: State,
+    /// Whether the log's compaction differs from that of a source, so that all batches must be replaced.
+    needs_whole: bool,
+    fetched_bytes: u64,
+    kept_files: Vec<PathBuf>,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    /// The next step decides what the log needs.
+    #[default]
+    Starting,
+    /// The source of a whole rewrite has changed to this replica, so the rewrite starts again.
+    ChangingSource(BrokerId),
+    /// A damaged file has changed again since its holes were found.
+    FileChanged,
+    Examining(Box<Examination>),
+    /// The examination has read everything, and the log has yet to take its result.
+    Examined(Box<Examination>),
+    Rewriting(Box<Rewriting>),
+    /// A decision for the batch at `offset` is applied as soon as the replica does not lead.
+    Deciding {
+        decision: Decision,
+        offset: i64,
+    },
+}
+
+#[derive(Debug)]
+struct Rewriting {
+    rewrite: Rewrite,
+    /// What the rewrite needs next.
+    progress: RewriteStep,
     round: Round,
     /// The replica that has provided the last batches.
     source: Option<BrokerId>,
     /// The replica whose gaps are copied, although the log is not compacted.
     gap_source: Option<BrokerId>,
     is_compacted: bool,
-    /// Whether the log's compaction differs from that of a source, so that all batches must be replaced.
-    needs_whole: bool,
-    /// Whether the damaged file has changed again since its holes were found.
-    needs_examination: bool,
-    /// Whether this rewrite has skipped a hole.
+    /// Whether a hole was given up.
     has_skipped: bool,
-    /// A decision that waits for the replica to resign, and the offset that it is for.
-    pending: Option<(Decision, i64)>,
-    fetched_bytes: u64,
-    kept_files: Vec<PathBuf>,
 }
 
 impl Repairing {
@@ -93,15 +114,26 @@ impl Repairing {
         &self.kept_files
     }
 
-    /// Copies valid batches to the new file, or syncs it. Blocks on disk I/O.
+    /// Reads a part of a segment, copies valid batches to the new file, or syncs it. Blocks on disk I/O.
     ///
     /// # Errors
     /// The disk failed or is full. The next step starts the file again.
     pub fn work(&mut self) -> Result<(), Error> {
-        let stepped = self.rewrite.as_mut().map(Rewrite::step).transpose();
-        self.needs_examination =
-            stepped.as_ref().is_err_and(|it| it.is_not_found() || matches!(it, Error::Corrupt { .. }));
-        self.progress = stepped.inspect_err(|_| self.restart())?;
+        self.state = match std::mem::take(&mut self.state) {
+            State::Examining(mut examination) => match examination.step()? {
+                true => State::Examining(examination),
+                false => State::Examined(examination),
+            },
+            State::Rewriting(mut rewriting) => {
+                rewriting.progress = rewriting.rewrite.step().inspect_err(|error| {
+                    if error.is_not_found() || matches!(error, Error::Corrupt { .. }) {
+                        self.state = State::FileChanged;
+                    }
+                })?;
+                State::Rewriting(rewriting)
+            }
+            other => other,
+        };
         Ok(())
     }
 
@@ -114,9 +146,8 @@ impl Repairing {
         source: BrokerId,
         response: Result<Fetched<'_>, ErrorCode>,
     ) -> Result<(), Error> {
-        let (Some(rewrite), Some(RewriteStep::Needs(offset))) = (&mut self.rewrite, self.progress) else {
-            return Ok(());
-        };
+        let State::Rewriting(rewriting) = &mut self.state else { return Ok(()) };
+        let RewriteStep::Needs(offset) = rewriting.progress else { return Ok(()) };
         let shortage = match response {
             Err(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => Shortage::Damaged,
             Err(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => Shortage::NotLocal,
@@ -126,43 +157,58 @@ impl Repairing {
             Err(_) | Ok(Fetched { records: [], .. }) => Shortage::Unavailable,
             Ok(Fetched { records, .. }) => {
                 self.fetched_bytes += records.len() as u64;
-                if rewrite.is_whole() && self.source.is_some_and(|first| first != source) {
-                    self.restart();
-                    self.source = Some(source);
+                if rewriting.rewrite.is_whole() && rewriting.source.is_some_and(|first| first != source) {
+                    self.state = State::ChangingSource(source);
                     return Ok(());
                 }
-                match rewrite.offer(records, self.is_compacted || self.gap_source == Some(source)) {
-                    Ok(Offered::Taken) => {
-                        (self.round, self.progress, self.source) = (Round::default(), None, Some(source));
-                        return Ok(());
-                    }
-                    Ok(Offered::Invalid) => Shortage::Damaged,
-                    // Compaction has removed the batch that would show whether the source ever had this one.
-                    Ok(Offered::Diverging) if self.is_compacted && starts_after(records, offset) => {
-                        Shortage::NotLocal
-                    }
-                    Ok(Offered::Diverging) => Shortage::NeverHad,
-                    Ok(Offered::AfterGap) => Shortage::Gap,
-                    Err(error) => {
-                        self.restart();
-                        return Err(error);
-                    }
-                }
+                let offered = rewriting.offer(source, offset, records);
+                return offered.inspect_err(|_| self.state = State::Starting);
             }
+        };
+        rewriting.round.record(source, shortage);
+        Ok(())
+    }
+}
+
+impl Rewriting {
+    fn new(rewrite: Rewrite, source: Option<BrokerId>, is_compacted: bool) -> Box<Rewriting> {
+        let (progress, round) = (RewriteStep::Continue, Round::default());
+        Box::new(Rewriting {
+            rewrite,
+            progress,
+            round,
+            source,
+            gap_source: None,
+            is_compacted,
+            has_skipped: false,
+        })
+    }
+
+    /// Writes the batches that `source` has sent for `offset`, or records why they are of no use.
+    fn offer(&mut self, source: BrokerId, offset: i64, records: &[u8]) -> Result<(), Error> {
+        let shortage = match self
+            .rewrite
+            .offer(records, self.is_compacted || self.gap_source == Some(source))?
+        {
+            Offered::Taken => {
+                self.round = Round::default();
+                self.progress = RewriteStep::Continue;
+                self.source = Some(source);
+                return Ok(());
+            }
+            Offered::Invalid => Shortage::Damaged,
+            // Compaction has removed the batch that would show whether the source ever had this one.
+            Offered::Diverging if self.is_compacted && starts_after(records, offset) => Shortage::NotLocal,
+            Offered::Diverging => Shortage::NeverHad,
+            Offered::AfterGap => Shortage::Gap,
         };
         self.round.record(source, shortage);
         Ok(())
     }
+}
 
-    fn widen(&mut self) {
-        self.needs_whole = true;
-        self.restart();
-    }
-
-    fn restart(&mut self) {
-        (self.rewrite, self.progress, self.round) = (None, None, Round::default());
-        (self.source, self.gap_source, self.has_skipped) = (None, None, false);
-    }
+fn is_compacted(log: &Log) -> bool {
+    log.config().compact || log.first_dirty() > log.local_log_start()
 }
 
 fn starts_after(batches: &[u8], offset: i64) -> bool {
@@ -171,6 +217,13 @@ fn starts_after(batches: &[u8], offset: i64) -> bool {
 
 impl Replica {
     /// Returns whether the log needs a [repair](Replica::next_repair_step). Check it whenever you call [`Replica::take_effects`].
+    #[inline]
+    #[must_use]
+    pub fn needs_repair(&self) -> bool {
+        self.log.as_ref().is_some_and(Log::needs_repair)
+    }
+
+    /// Returns whether the replica lacks some of its records or its state, until the repair ends.
     #[inline]
     #[must_use]
     pub fn is_damaged(&self) -> bool {
@@ -195,19 +248,12 @@ impl Replica {
         self.repair.iter().flat_map(|state| &state.accepted).any(|offsets| offsets.contains(&offset))
     }
 
-    /// Takes the result of [`Log::begin_check`], and [examines](Log::examine_segment) the segment if it has a new problem. Returns
-    /// whether it did.
-    ///
-    /// # Errors
-    /// The disk failed or is full.
-    pub fn segment_checked(&mut self, checked: &CheckedSegment, host: &impl Host) -> Result<bool, Error> {
-        let is_new = checked.problem.is_some() && !checked.was_damaged;
-        let Some(log) = self.log.as_mut().filter(|log| is_new && log.is_still_checked(checked)) else {
-            return Ok(false);
-        };
-        let examined = log.examine_segment(checked.base, host.wall_ms());
-        self.resume(host);
-        examined.map(|()| true)
+    /// Takes the result of [`Log::begin_check`]. Returns whether it has a new problem, so that the replica
+    /// [needs a repair](Replica::needs_repair).
+    pub fn segment_checked(&mut self, checked: &CheckedSegment) -> bool {
+        let is_new = self.log.as_mut().is_some_and(|log| log.take_problem(checked));
+        self.effects.wakes |= is_new;
+        is_new
     }
 
     /// Lets the role go on after the log has changed under it. A follower may have stopped at the damage.
@@ -247,10 +293,8 @@ impl Replica {
         }
         let mut slice = Slice::empty();
         if (log.log_start()..log.log_end()).contains(&fetch.offset) {
-            let read = log.read(fetch.offset, max_bytes, true, ReadUpTo::LogEnd);
+            let read = log.begin_read(fetch.offset, max_bytes, true, ReadUpTo::LogEnd);
             slice = read.map_err(|_| ErrorCode::KafkaStorageError)?.slice;
-            // If this copy is damaged too, only the requester would notice.
-            log.suspect_range(fetch.offset, slice.len() as u32);
         }
         // The batches after such a gap may follow a lost tail.
         let is_unverified = log.unverified_gap().is_some_and(|gap| gap <= fetch.offset);
@@ -268,6 +312,7 @@ impl Replica {
             behind: !has_ended,
             joining: false,
             is_cut_short: false,
+            is_compacted: log.config().compact,
         })
     }
 
@@ -282,14 +327,12 @@ impl Replica {
         host: &impl Host,
     ) -> Result<RepairStep, Error> {
         let others: Vec<BrokerId> = replicas.iter().copied().filter(|id| *id != host.id()).collect();
-        while self.is_damaged() {
-            if let Some(step) =
-                self.advance_repair(repair, &others, host).inspect_err(|_| repair.restart())?
-            {
+        while self.needs_repair() {
+            if let Some(step) = self.advance_repair(repair, &others, host)? {
                 return Ok(step);
             }
         }
-        repair.restart();
+        repair.state = State::Starting;
         self.repair = None;
         self.forget_replayed_producers();
         self.resume(host);
@@ -301,83 +344,136 @@ impl Replica {
         Ok(RepairStep::Done)
     }
 
-    /// Does what needs the replica. Returns `None` if there is more of that.
+    /// Does what needs the replica. Returns `None` if there is more of that. After an error, the repair starts again.
     fn advance_repair(
         &mut self,
         repair: &mut Repairing,
         others: &[BrokerId],
         host: &impl Host,
     ) -> Result<Option<RepairStep>, Error> {
-        let is_accepted = self.repair.as_ref().is_some_and(|state| !state.accepted.is_empty());
-        if let Some((decision, offset)) = repair.pending {
-            return self.apply_decision(repair, decision, offset, host);
-        }
         let Some(log) = &mut self.log else { return Ok(None) };
-        repair.is_compacted = log.config().compact || log.first_dirty() > log.local_log_start();
-        let must_match = repair.is_compacted && !is_accepted && !mutant::is("repair-mixes-compactions");
-        let Some(rewrite) = &mut repair.rewrite else {
-            if std::mem::take(&mut repair.needs_examination) {
-                log.examine_damaged_segments(host.wall_ms())?;
+        match std::mem::take(&mut repair.state) {
+            State::Starting => self.begin_work(repair, None, others, host),
+            State::ChangingSource(source) => self.begin_work(repair, Some(source), others, host),
+            State::FileChanged => {
+                log.doubt_damaged_segments();
+                Ok(None)
             }
-            // Without a source, the valid batches would be copied for nothing.
-            let first =
-                log.holes().next().map(|(_, it)| it.offsets.start.max(log.log_start())..it.offsets.end);
-            if let Some(first) = first.filter(|it| !it.is_empty() && others.is_empty() && !is_accepted) {
-                return Ok(Some(RepairStep::Wait { offset: first.start, unavailable: Vec::new() }));
+            examining @ State::Examining(_) => {
+                repair.state = examining;
+                Ok(Some(RepairStep::Work))
             }
-            repair.rewrite = log.begin_rewrite();
-            match repair.rewrite {
-                None => log.complete_state(host.wall_ms())?,
-                Some(_) if repair.needs_whole && must_match => {
-                    repair.rewrite = Some(log.begin_whole_rewrite(host.wall_ms())?)
-                }
-                Some(_) => {}
+            State::Examined(examination) => {
+                let finished = log.finish_examination(*examination, host.wall_ms());
+                self.effects.wakes = true;
+                self.commit_flushed(host);
+                finished.map(|()| None)
             }
+            State::Rewriting(rewriting) => self.advance_rewrite(repair, rewriting, others, host),
+            State::Deciding { decision, offset } => self.apply_decision(repair, decision, offset, host),
+        }
+    }
+
+    fn has_accepted_loss(&self) -> bool {
+        self.repair.as_ref().is_some_and(|state| !state.accepted.is_empty())
+    }
+
+    /// Returns whether the batches of a source fit only if it has compacted just as far as this replica.
+    fn must_match_source(&self) -> bool {
+        self.log.as_ref().is_some_and(is_compacted)
+            && !self.has_accepted_loss()
+            && !mutant::is("repair-mixes-compactions")
+    }
+
+    /// Begins the next examination, or else the next rewrite.
+    fn begin_work(
+        &mut self,
+        repair: &mut Repairing,
+        source: Option<BrokerId>,
+        others: &[BrokerId],
+        host: &impl Host,
+    ) -> Result<Option<RepairStep>, Error> {
+        let (is_accepted, is_whole) =
+            (self.has_accepted_loss(), repair.needs_whole && self.must_match_source());
+        let Some(log) = &mut self.log else { return Ok(None) };
+        if let Some(examination) = log.next_examination(host.wall_ms())? {
+            repair.state = State::Examining(Box::new(examination));
             return Ok(None);
+        }
+        // Without a source, the valid batches would be copied for nothing.
+        if let Some(offset) = log.first_missing_offset().filter(|_| others.is_empty() && !is_accepted) {
+            return Ok(Some(RepairStep::Wait { offset, unavailable: Vec::new() }));
+        }
+        let rewrite = match log.begin_rewrite() {
+            None => return Ok(None),
+            Some(_) if is_whole => log.begin_whole_rewrite(host.wall_ms())?,
+            Some(rewrite) => rewrite,
         };
+        repair.state = State::Rewriting(Rewriting::new(rewrite, source, is_compacted(log)));
+        Ok(None)
+    }
+
+    fn advance_rewrite(
+        &mut self,
+        repair: &mut Repairing,
+        mut rewriting: Box<Rewriting>,
+        others: &[BrokerId],
+        host: &impl Host,
+    ) -> Result<Option<RepairStep>, Error> {
+        let (is_accepted, must_match) = (self.has_accepted_loss(), self.must_match_source());
+        let Some(log) = &mut self.log else { return Ok(None) };
+        rewriting.is_compacted = is_compacted(log);
+        let rewrite = &rewriting.rewrite;
         let may_mix = must_match && !rewrite.is_whole() && !others.is_empty();
-        match repair.progress {
-            _ if !log.has_segments_of(rewrite) || (is_accepted && rewrite.is_whole()) => repair.restart(),
-            None | Some(RewriteStep::Continue) => return Ok(Some(RepairStep::Work)),
-            // Each replica compacts at its own pace. Only the same size shows that the source has the batches that were lost.
-            Some(RewriteStep::Needs(_)) if may_mix && !rewrite.knows_former_size() => repair.widen(),
-            Some(RewriteStep::Done) if may_mix && repair.source.is_some() && !rewrite.has_former_size() => {
-                repair.widen()
+        match rewriting.progress {
+            _ if log.has_doubts() || !log.has_segments_of(rewrite) || (is_accepted && rewrite.is_whole()) => {
             }
-            Some(RewriteStep::Needs(offset)) => return self.find_source(repair, offset, others, host),
-            Some(RewriteStep::Done) => {
+            RewriteStep::Continue => {
+                repair.state = State::Rewriting(rewriting);
+                return Ok(Some(RepairStep::Work));
+            }
+            // Each replica compacts at its own pace. Only the same size shows that the source has the batches that were lost.
+            RewriteStep::Needs(_) if may_mix && !rewrite.knows_former_size() => repair.needs_whole = true,
+            RewriteStep::Done if may_mix && rewriting.source.is_some() && !rewrite.has_former_size() => {
+                repair.needs_whole = true
+            }
+            RewriteStep::Needs(offset) => {
+                let (state, step) = self.find_source(rewriting, offset, others, host)?;
+                repair.state = state;
+                return Ok(step);
+            }
+            RewriteStep::Done => {
                 if rewrite.is_whole() {
                     host.lower_checkpoints(i64::MAX, 0)?;
                 }
                 let has_loss =
-                    repair.has_skipped || (rewrite.has_gaps() && (is_accepted || !repair.is_compacted));
+                    rewriting.has_skipped || (rewrite.has_gaps() && (is_accepted || !rewriting.is_compacted));
                 repair.kept_files.extend(log.finish_rewrite(rewrite, has_loss, host.wall_ms())?);
                 repair.needs_whole = false;
-                repair.restart();
             }
         }
         Ok(None)
     }
 
+    /// Decides where the batch at `offset` comes from. Returns the repair's next state, and its step if it has one.
     fn find_source(
-        &mut self,
-        repair: &mut Repairing,
+        &self,
+        mut rewriting: Box<Rewriting>,
         offset: i64,
         others: &[BrokerId],
         host: &impl Host,
-    ) -> Result<Option<RepairStep>, Error> {
-        let (Some(log), Some(rewrite)) = (&self.log, &mut repair.rewrite) else { return Ok(None) };
+    ) -> Result<(State, Option<RepairStep>), Error> {
+        let Some(log) = &self.log else { return Ok((State::Starting, None)) };
         let (log_start, high_watermark) = (log.log_start(), log.high_watermark());
+        let Rewriting { rewrite, progress, round, source, gap_source, has_skipped, .. } = &mut *rewriting;
         // No replica compacts uncommitted batches, so those that the source lacks can stay.
-        let has_source_ended =
-            repair.source.is_some_and(|it| repair.round.of(it) == Some(Shortage::NeverHad));
         if rewrite.is_whole()
-            && has_source_ended
+            && source.is_some_and(|it| round.of(it) == Some(Shortage::NeverHad))
             && offset >= high_watermark.max(log.first_dirty())
             && log.keep_batches_from(rewrite, offset)?
         {
-            repair.progress = None;
-            return Ok(None);
+            *progress = RewriteStep::Continue;
+            return Ok((State::Rewriting(rewriting), None));
         }
         let situation = Situation {
             offset,
@@ -387,33 +483,33 @@ impl Replica {
             is_unelectable: host.is_electable(self.leader_epoch) == Some(false),
             min_insync_replicas: self.config.min_insync_replicas.max(1) as usize,
         };
-        let decision = match repair.source.filter(|last| repair.round.of(*last).is_none()) {
+        let decision = match source.filter(|last| round.of(*last).is_none()) {
             Some(last) => Decision::Fetch(last),
-            None => repair.round.decide(&situation),
-        };
-        let is_accepted = self.is_loss_accepted(offset);
-        let source = match decision {
-            Decision::Fetch(source) => source,
-            Decision::TakeGaps(source) => *repair.gap_source.insert(source),
-            Decision::Truncate | Decision::RaiseStart(_) if !is_accepted => {
-                repair.restart();
-                repair.pending = Some((decision, offset));
-                return Ok(None);
-            }
-            _ => {
-                let unavailable = std::mem::take(&mut repair.round).with(Shortage::Unavailable).collect();
-                if is_accepted {
-                    rewrite.skip_hole();
-                    (repair.progress, repair.has_skipped) = (None, true);
-                    return Ok(None);
-                }
-                rewrite.close_files();
-                return Ok(Some(RepairStep::Wait { offset, unavailable }));
-            }
+            None => round.decide(&situation),
         };
         let fetch =
             Fetch { leader_epoch: self.leader_epoch, offset, last_epoch: None, log_start, high_watermark };
-        Ok(Some(RepairStep::Fetch { source, fetch: fetch.comparison(offset) }))
+        let fetch_from = |source| Some(RepairStep::Fetch { source, fetch: fetch.comparison(offset) });
+        let step = match decision {
+            Decision::Fetch(source) => fetch_from(source),
+            Decision::TakeGaps(source) => fetch_from(*gap_source.insert(source)),
+            _ if self.is_loss_accepted(offset) => {
+                rewrite.skip_hole();
+                *round = Round::default();
+                *progress = RewriteStep::Continue;
+                *has_skipped = true;
+                None
+            }
+            Decision::Truncate | Decision::RaiseStart(_) => {
+                return Ok((State::Deciding { decision, offset }, None));
+            }
+            Decision::Wait => {
+                rewrite.close_files();
+                let unavailable = std::mem::take(round).with(Shortage::Unavailable).collect();
+                Some(RepairStep::Wait { offset, unavailable })
+            }
+        };
+        Ok((State::Rewriting(rewriting), step))
     }
 
     /// Truncates the log at `offset`, or raises its start.
@@ -436,9 +532,9 @@ impl Replica {
                 _ => offset >= high_watermark,
             };
         if state.must_resign {
+            repair.state = State::Deciding { decision, offset };
             return Ok(Some(RepairStep::Resign));
         }
-        repair.pending = None;
         match decision {
             Decision::RaiseStart(start) if !is_leader || start <= high_watermark => {
                 log.follow_log_start(start);

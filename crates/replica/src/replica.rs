@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ottla_config::TopicRules;
 use ottla_log::Log;
 use ottla_protocol::ErrorCode;
+use ottla_records::gaps::{Continuity, Jump};
 use ottla_replication::{Follower, Leader};
 
 use crate::adoption::TierHold;
 use crate::copied_tail::CopiedTail;
 use crate::effects::{Effects, NotifiedOffsets};
-use crate::fetch_watch::FetchWatch;
 use crate::flush::SegmentFlush;
 use crate::follow::Truncation;
 use crate::host::Host;
@@ -41,7 +41,9 @@ pub struct Replica {
     pub(crate) copied_tail: CopiedTail,
     pub(crate) truncation: Truncation,
     pub(crate) copy_source: Option<CopySource>,
-    pub(crate) fetch_watch: FetchWatch,
+    pub(crate) continuity: Continuity,
+    /// See [`Replica::refused_jump`].
+    pub(crate) refused_jump: Option<Box<Jump>>,
     pub(crate) repair: Option<Box<RepairState>>,
     /// Whether this process has created the log after the partition's first leader epoch, and has not fetched into it yet.
     pub(crate) may_have_lost_log: bool,
@@ -68,7 +70,8 @@ impl Replica {
             is_last_epoch_unchecked: log.has_remote_records(),
             may_have_lost_log: log.was_created(),
             copy_source: None,
-            fetch_watch: FetchWatch::default(),
+            continuity: Continuity::default(),
+            refused_jump: None,
             repair: None,
             log: Some(log),
             role,

@@ -204,6 +204,12 @@ pub const MUTANTS: &[Mutant] = &[
         "replica: a log that fails to open is opened again without its checkpoints",
         2000,
     ),
+    in_cluster("crc-alone-trusted", "log: a reader checks nothing that the CRC does not cover", 400),
+    in_transactions(
+        "transaction-index-trusted",
+        "log: a reader does not notice a changed transaction index",
+        2000,
+    ),
     in_compaction("segments-not-listed", "log: a missing segment is taken for retention or compaction", 2000),
     in_compaction(
         "repair-mixes-compactions",

@@ -90,6 +90,12 @@ pub struct ReplicaCheck {
     pub checked_bytes: u64,
     /// The wrapping sum of these is the same for all replicas with the same batches.
     pub digest: u64,
+    /// The gaps in the segment's offsets. Two in a replica show that it was compacted, or copied from one that was.
+    #[serde(default)]
+    pub gaps: u64,
+    /// The offset after the last of them.
+    #[serde(default)]
+    pub gaps_end: i64,
     /// The first problem of the segment.
     pub problem: Option<String>,
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_records::gaps::{Continuity, Jump, follows_gap};
 use ottla_records::{Compression, Entry};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,19 @@ pub(crate) struct Piece {
     pub size: u32,
     /// The lowest of the batches' largest timestamps.
     pub oldest_ms: Option<i64>,
+    /// Whether it has gaps that were accepted as those of the source's log. Earlier releases accepted any gap, and lack this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_gaps: bool,
+}
+
+/// What the batches of one piece show about the gaps in their offsets.
+#[derive(Debug)]
+pub(crate) struct Gaps {
+    pub was_compacted: bool,
+    /// A gap that nothing in the piece explains.
+    pub jump: Option<Jump>,
+    /// Whether it is at the piece's start, before two batches. At the start of a log, that shows compaction.
+    pub is_at_start: bool,
 }
 
 /// A frame with the batches of its pieces.
@@ -97,8 +111,14 @@ impl Pack {
         self.memory >= OBJECT_BYTES
     }
 
-    /// Adds the batches that a copy has for the offsets.
-    pub(crate) fn push(&mut self, copy: u64, offsets: Range<i64>, bytes: &Bytes) -> Result<(), String> {
+    /// Adds the batches that a copy has for the offsets. `are_gaps_accepted` vouches for any gaps before or between them.
+    pub(crate) fn push(
+        &mut self,
+        copy: u64,
+        offsets: Range<i64>,
+        bytes: &Bytes,
+        are_gaps_accepted: bool,
+    ) -> Result<(), String> {
         let pieces = self.copies.entry(copy).or_default();
         let (mut from, mut start, mut at) = (offsets.start, 0, 0);
         let mut current =
@@ -119,6 +139,7 @@ impl Pack {
                 pieces.push(std::mem::replace(&mut current, Pending::new(copy, from)));
                 start = at;
             }
+            current.piece.has_gaps |= are_gaps_accepted && follows_gap(&entry, from);
             (from, at) = (entry.last_offset() + 1, at + size);
             let piece = &mut current.piece;
             (piece.to, piece.size) = (from, piece.size + size as u32);
@@ -174,7 +195,7 @@ impl Pack {
 
 impl Pending {
     fn new(copy: u64, from: i64) -> Pending {
-        let piece = Piece { copy, from, to: from, size: 0, oldest_ms: None };
+        let piece = Piece { copy, from, to: from, size: 0, oldest_ms: None, has_gaps: false };
         Pending { piece, parts: Vec::new(), uncompressed_bytes: 0 }
     }
 }
@@ -231,8 +252,9 @@ impl Directory {
         self.pieces().map(|piece| u64::from(piece.size)).sum()
     }
 
-    /// Checks every block and batch of the whole object.
-    pub(crate) fn verify(&self, codec: &Codec, name: &str, object: &Bytes) -> Result<()> {
+    /// Checks every block and batch of the whole object. Returns what each piece shows about the gaps of its copy.
+    pub(crate) fn verify(&self, codec: &Codec, name: &str, object: &Bytes) -> Result<Vec<Gaps>> {
+        let mut gaps = Vec::new();
         for (range, block) in self.ranges() {
             for (piece, bytes) in block.open(codec, name, range.start, &object.slice(range.clone()))? {
                 let mut next = piece.from;
@@ -244,9 +266,14 @@ impl Directory {
                     }
                     next = entry.last_offset() + 1;
                 }
+                let mut continuity = Continuity::default();
+                let jump = continuity.check(&bytes, piece.from, -1).err().filter(|_| !piece.has_gaps);
+                let is_at_start = jump.as_ref().is_some_and(|jump| jump.0.start == piece.from)
+                    && batches(&bytes).nth(1).is_some();
+                gaps.push(Gaps { was_compacted: continuity.was_compacted, jump, is_at_start });
             }
         }
-        Ok(())
+        Ok(gaps)
     }
 }
 
@@ -270,6 +297,22 @@ impl Block {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_jump_is_reported_unless_the_run_has_accepted_it() {
+        let jumps = |are_gaps_accepted| {
+            let mut batch = ottla_records::BatchBuilder::new(512);
+            batch.append(&ottla_records::NewRecord::new(0, None, None));
+            let (codec, mut pack) = (Codec::default(), Pack::default());
+            pack.push(0, 0..513, &batch.build().into(), are_gaps_accepted).unwrap();
+            let id = DataId { origin: crate::format::names::Origin::Run(0), sequence: 0 };
+            let (data, object) = pack.encode(&codec, id, false).unwrap();
+            let directory = Directory::of_object(&codec, &data.name(), &object).unwrap();
+            let gaps = directory.verify(&codec, &data.name(), &object).unwrap();
+            gaps.into_iter().filter_map(|gaps| gaps.jump).collect::<Vec<_>>()
+        };
+        assert_eq!((jumps(false), jumps(true)), (vec![Jump(0..512)], vec![]));
+    }
 
     #[test]
     fn the_ranges_of_copies_keep_the_widest_gaps() {

@@ -45,7 +45,7 @@ pub fn fuzz(input: &[u8]) {
     }
 
     let mut pack = Pack::default();
-    if pack.push(0, 0..i64::MAX, &input).is_ok() {
+    if pack.push(0, 0..i64::MAX, &input, true).is_ok() {
         let (_, object) = pack.encode(&codec, id, true).expect("a small pack can be encoded");
         let directory = Directory::of_object(&codec, &name, &object).expect("an object can be decoded");
         assert_eq!(directory.batch_bytes(), input.len() as u64);

@@ -163,7 +163,8 @@ impl FloorWriter<'_> {
     async fn repack(&mut self, data: &DataRef, pieces: Vec<(Piece, Bytes)>) -> Result<()> {
         for (piece, batches) in pieces {
             // A copy does not keep the rest of the old object in memory.
-            let pushed = self.pack.push(piece.copy, piece.from..piece.to, &batches.to_vec().into());
+            let pushed =
+                self.pack.push(piece.copy, piece.from..piece.to, &batches.to_vec().into(), piece.has_gaps);
             pushed.map_err(|why| Error::damaged(&data.name(), why))?;
             if self.pack.is_full() {
                 self.flush_pack().await?;

@@ -286,7 +286,7 @@ impl Recorder {
     fn add(&mut self, partition: &PartitionId, from: i64, bytes: &Bytes, end: Position) -> Result<()> {
         let copy = self.tail_at(partition, from, end.offset)?.lineage.copy;
         self.pack
-            .push(copy, from..end.offset, bytes)
+            .push(copy, from..end.offset, bytes, true)
             .map_err(Error::cluster(format_args!("copy {partition}")))?;
         self.has_new_records = true;
         let tail = self.tail_at(partition, from, end.offset)?;

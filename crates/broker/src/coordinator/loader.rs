@@ -64,7 +64,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 }
                 drop(shards);
                 context.unload(self.clock.now());
-                partition.suspect(offset, LOAD_BYTES);
+                partition.suspect(offset);
             }
         }
     }

@@ -27,12 +27,11 @@ pub(crate) trait CoordinatorLog: Send + Sync {
     /// Returns the log start and end offsets.
     fn range(&self) -> Result<(i64, i64), String>;
 
-    /// Reads batches from `offset` towards the log end. The first is complete; `max_bytes` may cut off the
-    /// last.
+    /// Reads batches from `offset` towards the log end. There is at least one.
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Vec<u8>, String>;
 
-    /// Has the batches that a read returns checked for damage. If the log is whole afterwards, the shard is loaded again.
-    fn suspect(&self, _offset: i64, _max_bytes: usize) {}
+    /// Reports that a read at `offset` has failed. The shard is loaded again once the log is whole.
+    fn suspect(&self, _offset: i64) {}
 
     /// Woken when the high watermark moves, and when the partition's leader changes.
     fn waiters(&self) -> &Waiters;
@@ -76,8 +75,8 @@ impl CoordinatorLog for Partition {
         self.read_for_load(offset, max_bytes)
     }
 
-    fn suspect(&self, offset: i64, max_bytes: usize) {
-        self.with_log(|log| log.suspect_range(offset, max_bytes as u32));
+    fn suspect(&self, offset: i64) {
+        self.with_log(|log| log.suspect(offset));
     }
 
     fn waiters(&self) -> &Waiters {

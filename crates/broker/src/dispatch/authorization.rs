@@ -198,7 +198,11 @@ pub(super) fn body_of(reply: Reply, to: ReplyTo) -> Result<Bytes, CloseReason> {
         copied = insert.at;
         match insert.data {
             InsertData::Bytes(data) => bytes.extend_from_slice(&data),
-            InsertData::File(slice) => bytes.extend(slice.to_vec()?),
+            InsertData::File(slice) => {
+                let start = bytes.len();
+                bytes.resize(start + slice.len(), 0);
+                slice.read_at(0, &mut bytes[start..])?;
+            }
         }
     }
     bytes.extend_from_slice(&reply.bytes[copied..]);

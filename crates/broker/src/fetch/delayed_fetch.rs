@@ -86,14 +86,19 @@ impl DelayedFetch {
             }
         }
         let mut retry = Retry::default();
-        let Some(reads) = self.read(&mut retry, Pass { is_first: true, updates_follower: true }) else {
+        let Some(mut reads) = self.read(&mut retry, Pass { is_first: true, updates_follower: true }) else {
             return self.respond_superseded().map(Outcome::Reply);
         };
         if !self.must_retry(&retry, &reads)
             && self.beyond_end.get_mut().unconfirmed.is_empty()
             && (self.max_wait(&reads).is_zero() || self.can_complete(&reads, None))
         {
-            return self.respond(reads).map(Outcome::Reply);
+            let mut retry = Retry::default();
+            retry.attempt(|retry| reads.verify(retry));
+            if !retry.is_cold() {
+                return self.respond(reads).map(Outcome::Reply);
+            }
+            return Ok(Outcome::Delayed(Box::pin(self.respond_when_verified(reads, retry))));
         }
         Ok(Outcome::Delayed(Box::pin(self.wait(reads, retry))))
     }
@@ -334,6 +339,20 @@ impl DelayedFetch {
             }
             let is_expired = is_expired || (is_watermark_due && reads.owes_watermark);
             if !self.must_retry(&retry, &reads) && (is_expired || self.can_complete(&reads, missing)) {
+                return self.respond_when_verified(reads, Retry::default()).await;
+            }
+        }
+    }
+
+    /// Verifies the records, after loading those that are not in the page cache. A fetch that waits for more bytes reads its
+    /// partitions again and again, so this comes last.
+    async fn respond_when_verified(self, mut reads: Reads, mut retry: Retry) -> Result<Reply, CloseReason> {
+        loop {
+            if retry.is_cold() {
+                Box::pin(retry.wait()).await;
+            }
+            retry.attempt(|retry| reads.verify(retry));
+            if !retry.is_cold() {
                 return self.respond(reads);
             }
         }

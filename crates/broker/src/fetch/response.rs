@@ -105,6 +105,9 @@ impl Response<'_> {
                 None => &traffic.bytes_out,
             };
             out.add(slice.len() as u64);
+            // Copies refuse other gaps. A consumer of a compacted topic gets the response that Apache Kafka would send.
+            data.has_gaps = slice.has_gaps(requested.fetch.offset)
+                && (self.params.replica().is_some() || !read.is_compacted);
             data.records = Some(Records::Elsewhere { len: slice.len(), token: self.slices.len() });
             self.slices.push(slice);
         }

@@ -20,6 +20,7 @@ use ottla_replica::{FetchRead, Reader};
 use super::params::{FetchPartition, TopicRef};
 use super::session_signal::{PartitionWatch, SessionSignal};
 use crate::partition::Partition;
+use crate::storage::nonblocking::{Obstacle, RequestError, Retry};
 
 /// The result for a partition of a follower's fetch that could not be read without waiting for a disk. An incremental
 /// response omits the partition, and the next request tries it again.
@@ -80,6 +81,24 @@ pub(super) struct PartitionRead {
 
 /// The result of reading one partition.
 pub(super) type ReadResult = Result<PartitionRead, ErrorCode>;
+
+impl Reads {
+    /// Verifies the records that were found. A partition's damage becomes its error, and a cache miss is left in `retry`.
+    pub(super) fn verify(&mut self, retry: &mut Retry) {
+        self.bytes = 0;
+        for (_, result) in &mut self.results {
+            let Ok(PartitionRead { read: FetchRead { slice: Some(slice), .. }, partition, .. }) = result
+            else {
+                continue;
+            };
+            match partition.verify(slice, i64::MAX) {
+                Ok(()) => self.bytes += slice.len(),
+                Err(miss @ RequestError::Blocked(Obstacle::CacheMiss(_))) => _ = retry.record(miss),
+                Err(error) => *result = Err(error.code()),
+            }
+        }
+    }
+}
 
 /// The results of one pass over all due partitions.
 #[derive(Debug, Default)]

@@ -396,6 +396,7 @@ fn handle_partition_response(
             },
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
+            has_gaps: data.has_gaps,
         }),
     };
     partition.fetched(&sent_request, reply);

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use ottla_log::disk_space::Level;
 use ottla_protocol::ErrorCode;
+use ottla_records::gaps::Jump;
 use ottla_replica::Fetched;
 use ottla_replication::follower::{Fetch, OffsetQuery};
 
 use super::{FollowerRequest, Partition, State};
+use crate::alarms::Alarm;
 use crate::metadata::topic_names;
 
 /// The fetch backoff while the follower replication quota is exceeded.
@@ -90,6 +92,19 @@ impl Partition {
                 ),
             }
         }
+    }
+
+    /// Raises the alarm for a leader whose offsets jump, or clears it.
+    #[cold]
+    pub(super) fn report_jump(&self, state: &mut State) {
+        state.has_jump_alarm = state.replica.refused_jump().is_some();
+        let (alarms, subject) = (&self.brokers.alarms, format!("{self:?}"));
+        let Some((jump, follower)) = state.replica.refused_jump().zip(state.replica.follower()) else {
+            return alarms.clear(Alarm::DamagedLeader, subject);
+        };
+        let message =
+            format!("cannot replicate {self:?} from broker {}: {jump}; {}", follower.leader(), Jump::REMEDY);
+        alarms.raise(Alarm::DamagedLeader, subject, message);
     }
 
     /// Applies the leader's ListOffsets response.

@@ -113,6 +113,8 @@ struct State {
     is_log_start_queued: bool,
     /// Whether the replica's repair has a task, or is about to get one.
     is_repair_queued: bool,
+    /// Whether the alarm for a leader whose offsets jump is raised.
+    has_jump_alarm: bool,
     /// The leader epoch in which fetched records were dropped because the disk was full.
     disk_full_epoch: Option<i32>,
     /// Set when tiering is enabled again after `remote.log.delete.on.disable`.
@@ -222,12 +224,15 @@ impl Partition {
     fn dispatch_effects(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let (effects, change) = state.replica.take_effects_with_change();
         let needs_repair =
-            state.replica.is_damaged() && !std::mem::replace(&mut state.is_repair_queued, true);
+            state.replica.needs_repair() && !std::mem::replace(&mut state.is_repair_queued, true);
         if effects.wakes || effects.asks_anew || effects.high_watermark.is_some() || needs_repair {
             self.update_summary(&state);
         }
         if needs_repair {
             self.brokers.repairs.push(self.clone());
+        }
+        if state.has_jump_alarm != state.replica.refused_jump().is_some() {
+            self.report_jump(&mut state);
         }
         if let Some(proposal) = effects.proposal {
             let old_isr_size = state.replica.leader().map_or(proposal.isr.len(), |leader| leader.isr().len());

@@ -131,6 +131,7 @@ impl Partition {
                 idle_at: -1,
                 is_log_start_queued: false,
                 is_repair_queued: false,
+                has_jump_alarm: false,
                 disk_full_epoch: None,
                 doomed_segments: None,
             }),

@@ -3,22 +3,24 @@
 
 use std::sync::Arc;
 
+use ottla_log::Slice;
 use ottla_protocol::ErrorCode;
 use ottla_replica::{FetchRead, Producer, RecordedDeletion, TierHold};
 use ottla_replication::follower::Fetch;
+use tracing::debug;
 
 use super::repair::Damage;
 use super::replica_host::ReplicaHost;
 use super::summary::Role;
 use super::tier::RemoteFetch;
 use super::{FoundOffset, OffsetSpec, Partition, Reader, Requester, State};
-use crate::storage::nonblocking::RequestError;
+use crate::storage::nonblocking::{self, RequestError};
 
 const CLOSED: &str = "the partition is closed";
 
 impl Partition {
     /// Reads up to `max_bytes` for `fetch`. With `at_least_one`, returns the first batch even if it is
-    /// larger.
+    /// larger. The caller must [verify](Partition::verify) the records before it sends them.
     pub(crate) fn fetch(
         self: &Arc<Self>,
         fetch: &Fetch,
@@ -50,6 +52,20 @@ impl Partition {
         Ok(read)
     }
 
+    /// Verifies the batches of a [fetch](Partition::fetch) as far as offset `until`, without the partition's lock.
+    #[inline]
+    pub(crate) fn verify(&self, slice: &mut Slice, until: i64) -> Result<(), RequestError> {
+        if slice.is_verified() {
+            return Ok(());
+        }
+        nonblocking::verifying(slice, slice.len(), |slice| slice.verify_until(until))?.map_err(|error| {
+            // The log has reported any damage for its repair.
+            debug!("failed to read from partition {self:?}: {error}");
+            self.traffic.failed_fetch_requests.add(1);
+            ErrorCode::KafkaStorageError.into()
+        })
+    }
+
     /// Records the high watermark that was sent to follower `replica`. If the lock is busy, it is sent again.
     pub(crate) fn watermark_sent(&self, replica: i32, high_watermark: i64) {
         if let Some(mut state) = self.state.try_lock() {
@@ -68,8 +84,7 @@ impl Partition {
         Ok(self.state.lock().replica.load_range().ok_or(CLOSED)?)
     }
 
-    /// Reads batches from `offset` towards the log end. The first is complete; `max_bytes` may cut off the
-    /// last.
+    /// Reads batches from `offset` towards the log end. There is at least one.
     pub(crate) fn read_for_load(&self, offset: i64, max_bytes: usize) -> Result<Vec<u8>, String> {
         let read = self.state.lock().replica.read_for_load(offset, max_bytes).ok_or(CLOSED)?;
         let slice = read.map_err(|error| error.to_string())?;

@@ -233,7 +233,7 @@ impl Partition {
                 relocation.record_progress(copy);
                 return Ok(Copied::CaughtUp);
             }
-            let read = match source.read(copy.log_end(), max_bytes, true, ReadUpTo::LogEnd) {
+            let read = match source.begin_read(copy.log_end(), max_bytes, true, ReadUpTo::LogEnd) {
                 // The log has asked for a check of that segment.
                 Err(error) if matches!(error, Error::Corrupt { .. }) || error.is_not_found() => {
                     return Ok(Copied::SourceDamaged);
@@ -242,16 +242,12 @@ impl Partition {
             };
             (read.slice, source.log_start(), producers)
         };
-        let offset = copy.log_end();
-        let suspect = || {
-            self.with_log(|source| source.suspect_range(offset, slice.len() as u32));
-            Ok(Copied::SourceDamaged)
-        };
         let bytes = match slice.to_vec() {
-            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return suspect(),
-            read => {
-                read.map_err(|source| Error::Io { action: "read", path: copy.path().to_owned(), source })?
+            Err(Error::Corrupt { .. }) => return Ok(Copied::SourceDamaged),
+            Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::UnexpectedEof => {
+                return Ok(Copied::SourceDamaged);
             }
+            read => read?,
         };
         // The log start offset may fall inside the first batch.
         let first =
@@ -260,10 +256,7 @@ impl Partition {
             copy.truncate_fully(first, wall_ms())?;
         }
         producers.map_or(Ok(()), |producers| copy.inherit_producers(producers, wall_ms()))?;
-        let appended = match copy.append_as_follower(wall_ms(), i32::MAX, &bytes) {
-            Err(AppendError::Corrupt { .. }) => return suspect(),
-            appended => appended?,
-        };
+        let appended = copy.append_as_follower(wall_ms(), i32::MAX, &bytes)?;
         copy.set_high_watermark(copy.log_end());
         copy.follow_log_start(start);
         relocation.record_progress(copy);

@@ -122,7 +122,7 @@ impl Partition {
         self.state.lock().replica.log().map(look)
     }
 
-    /// Runs a check to its end, and examines the segment if it has a problem. `pause` gets the bytes of each step.
+    /// Runs a check to its end, and starts a repair if it finds a problem. `pause` gets the bytes of each step.
     ///
     /// The result has no problem if the segment was deleted or truncated meanwhile. A check with pauses then ends early.
     pub(crate) async fn run_check(
@@ -153,33 +153,38 @@ impl Partition {
         if checked.problem.is_none() {
             return Ok(checked);
         }
-        let examined = self.in_repair_queue(move |partition| partition.examine(checked)).await?;
-        examined.map_err(|error| error.to_string())
+        self.in_repair_queue(move |partition| partition.take_problem(checked)).await
     }
 
-    /// Takes the result of a check that has found a problem. Blocks on disk I/O.
-    pub(crate) fn examine(self: &Arc<Self>, mut checked: CheckedSegment) -> Result<CheckedSegment, Error> {
-        let (is_new, was_damaged, is_damaged) = self.with_replica(|replica, host| {
-            let was_damaged = replica.is_damaged();
-            replica.segment_checked(&checked, host).map(|is_new| (is_new, was_damaged, replica.is_damaged()))
-        })?;
+    /// Takes the result of a check that has found a problem. Blocks on the partition's lock.
+    pub(crate) fn take_problem(self: &Arc<Self>, mut checked: CheckedSegment) -> CheckedSegment {
+        let (is_repairing, is_new) =
+            self.with_replica(|replica, _| (replica.needs_repair(), replica.segment_checked(&checked)));
         checked.problem = checked.problem.filter(|_| is_new || checked.was_damaged);
         if let Some(problem) = checked.problem.as_ref().filter(|_| is_new) {
-            let outcome = if is_damaged { "" } else { "; rebuilt the segment's indexes" };
-            warn!("[UnifiedLog partition={self:?}] found damage: {problem}{outcome}");
-            // The repair of a newly damaged replica counts for itself.
-            self.brokers.repairs.found.add(u64::from(was_damaged || !is_damaged));
-            self.brokers.repairs.repaired.add(u64::from(!is_damaged));
+            warn!("[UnifiedLog partition={self:?}] found damage: {problem}");
+            // A new repair counts for itself.
+            self.brokers.repairs.found.add(u64::from(is_repairing));
         }
-        Ok(checked)
+        checked
     }
 
-    /// Checks the whole segment that has `offset` at full speed. Fails if it has a problem.
+    /// Checks at full speed what a reader of a segment gets. Fails if it has a problem, or is no longer the one of `earlier`.
     #[cfg(feature = "tiered-storage")]
-    pub(crate) async fn verify_segment(self: &Arc<Self>, offset: i64) -> Result<(), String> {
-        let check = self.in_repair_queue(move |it| it.with_log(|log| log.begin_check(offset, None))).await?;
-        let checked = self.run_check(check.ok_or(STOPPING)?, |_| Duration::ZERO).await?;
-        checked.problem.map_or(Ok(()), Err)
+    pub(crate) async fn verify_segment(self: &Arc<Self>, earlier: &CheckedSegment) -> Result<(), String> {
+        const CHANGED: &str = "the segment was repaired or deleted meanwhile";
+        let (base, earlier) = (earlier.base, earlier.clone());
+        let check = self.in_repair_queue(move |it| it.with_log(|log| log.begin_check(base))).await?;
+        let checked = self.run_check(check.ok_or(STOPPING)?.through_cache(), |_| Duration::ZERO).await?;
+        checked.problem.map_or(Ok(()), Err)?;
+        let is_same =
+            self.in_repair_queue(move |it| it.with_log(|log| log.is_still_checked(&earlier))).await?;
+        if is_same == Some(true) { Ok(()) } else { Err(CHANGED.to_owned()) }
+    }
+
+    /// Returns whether a repair has work left, even one that does not affect the replica's role. Blocks on its lock.
+    pub(crate) fn needs_repair(&self) -> bool {
+        self.state.lock().replica.needs_repair()
     }
 
     /// Returns the next step of the repair. Blocks on disk I/O.
@@ -247,7 +252,7 @@ impl Partition {
                 log.local_log_start().max(if is_compacted { log.active_base() } else { 0 });
             report.high_watermark = log.high_watermark();
             report.size_bytes = log.size();
-            report.is_damaged = log.is_damaged();
+            report.is_damaged = log.needs_repair();
             report.holes = holes.take(MAX_HOLES).collect();
             report
         })?;

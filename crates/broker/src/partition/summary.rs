@@ -207,6 +207,7 @@ impl Partition {
             behind: true,
             joining: false,
             is_cut_short: false,
+            is_compacted: false,
         }
     }
 

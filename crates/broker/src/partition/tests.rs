@@ -164,6 +164,7 @@ impl Replica {
         let fetched = Fetched {
             diverging: read.diverging,
             records: &records,
+            has_gaps: ottla_records::gaps::first_gap(&records, request.offset).is_some(),
             high_watermark: read.high_watermark,
             log_start: read.log_start_offset,
         };

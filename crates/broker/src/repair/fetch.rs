@@ -39,6 +39,7 @@ impl Response {
             records: records.map_or(&[], |bytes| bytes),
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
+            has_gaps: data.has_gaps,
         })
     }
 }

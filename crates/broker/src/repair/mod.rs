@@ -82,14 +82,15 @@ impl Repairer {
         repairs.found.add(1);
         repairs.running.lock().insert(id, RepairProgress::default());
         self.report(&partition, None).await;
-        let mut repair = Repairing::default();
+        let (mut repair, mut is_first_run) = (Repairing::default(), true);
         loop {
             let permit = active.acquire().await;
             let paused;
-            (paused, repair) = match self.run_until_pause(&partition, repair).await {
-                Ok(ran) => ran,
-                Err(_) => return,
-            };
+            (paused, repair) =
+                match self.run_until_pause(&partition, repair, std::mem::take(&mut is_first_run)).await {
+                    Ok(ran) => ran,
+                    Err(_) => return,
+                };
             drop(permit);
             match paused {
                 Ok(RepairStep::Done) => break,
@@ -137,9 +138,11 @@ impl Repairer {
         &self,
         partition: &Arc<Partition>,
         mut repair: Repairing,
+        is_first_run: bool,
     ) -> Result<(Result<RepairStep, ottla_log::Error>, Repairing), String> {
         let id = (partition.topic_id(), partition.index());
         let mut response: Option<fetch::Response> = None;
+        let (mut is_reported, mut was_damaged) = (!is_first_run, false);
         loop {
             let image = self.replicas.image();
             let registered = image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
@@ -167,8 +170,16 @@ impl Repairer {
             match step {
                 Ok(RepairStep::Work) => {
                     self.replicas.brokers().repairs.running.lock().entry(id).or_default().stuck = None;
+                    // The examination of a wrong index may find damaged batches, and so may a reader meanwhile.
+                    if !std::mem::replace(&mut was_damaged, partition.is_damaged()) && was_damaged {
+                        self.controller.report_directory(&image, id);
+                    }
                 }
                 Ok(RepairStep::Fetch { source, fetch }) => {
+                    // The holes are known only after the examination.
+                    if !std::mem::replace(&mut is_reported, true) {
+                        self.report(partition, None).await;
+                    }
                     response = Some(fetch::send(&self.inter_broker, source, partition, &fetch).await);
                 }
                 paused => return Ok((paused, repair)),

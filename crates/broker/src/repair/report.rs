@@ -56,8 +56,7 @@ pub(crate) async fn check_replica(
     const CLOSED: &str = "the replica is closed";
     let mut checked = None;
     if let Some(offset) = request.offset {
-        let check =
-            partition.in_repair_queue(move |it| it.with_log(|log| log.begin_check(offset, None))).await?;
+        let check = partition.in_repair_queue(move |it| it.with_log(|log| log.begin_check(offset))).await?;
         // After a move between log directories, the segment may begin with batches that earlier requests have covered.
         let check = check.ok_or(CLOSED)?.with_digest(request.digest_start.max(offset)..request.digest_end);
         checked = Some(partition.run_check(check, |_| Duration::ZERO).await?);
@@ -68,6 +67,7 @@ pub(crate) async fn check_replica(
         report.next_offset = (!checked.is_active).then_some(checked.end);
         report.checked_bytes = checked.bytes;
         report.digest = checked.digest;
+        (report.gaps, report.gaps_end) = (checked.gaps, checked.gaps_end);
         report.problem = checked.problem;
     }
     Ok(report)

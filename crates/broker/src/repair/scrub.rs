@@ -175,8 +175,7 @@ async fn run_cycle(replicas: &ReplicaManager, at: usize, progress: &mut Progress
             saved_at = Instant::now();
         }
         let offset = walk.offset;
-        let check =
-            partition.in_repair_queue(move |it| it.with_log(|log| log.begin_check(offset, None))).await;
+        let check = partition.in_repair_queue(move |it| it.with_log(|log| log.begin_check(offset))).await;
         let Ok(Some(check)) = check else {
             walk.advance(None);
             continue;
@@ -213,13 +212,11 @@ pub(super) async fn check_lengths(replicas: Arc<ReplicaManager>, at: usize) {
         let check_some = move || {
             for _ in 0..segments {
                 let Some(partition) = walk.partition() else { break };
-                let mut check = partition.with_log(|log| log.begin_check(walk.offset, None).of_lengths());
+                let mut check = partition.with_log(|log| log.begin_check(walk.offset).of_lengths());
                 let is_checked = check.as_mut().is_some_and(|check| check.step().is_ok());
                 let checked = check.as_ref().map(SegmentCheck::result);
-                if let Some(checked) = checked.filter(|it| is_checked && it.problem.is_some())
-                    && let Err(error) = partition.examine(checked.clone())
-                {
-                    warn!("failed to examine {partition:?} at offset {}: {error}", checked.base);
+                if let Some(checked) = checked.filter(|it| is_checked && it.problem.is_some()) {
+                    partition.take_problem(checked.clone());
                 }
                 walk.advance(checked);
             }

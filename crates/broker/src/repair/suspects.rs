@@ -1,4 +1,4 @@
-//! Checks the places where a read has failed, or that a reader keeps fetching, ahead of the scrub.
+//! Takes up the segments in which a read has failed, ahead of the scrub.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_log::Suspect;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::Repairer;
@@ -16,10 +16,6 @@ use super::Repairer;
 const MAX_WAITING: usize = 256;
 /// How long a suspect is ignored after its check.
 const QUIET_TIME: Duration = Duration::from_secs(2);
-/// The limit for the ranges that readers repeat, because most of those are whole. A failed read is checked at full speed.
-const RANGE_BYTES_PER_SECOND: f64 = (32 << 20) as f64;
-/// What one such check counts for at least.
-const MIN_RANGE_BYTES: u64 = 256 << 10;
 
 #[derive(Default)]
 struct Queue {
@@ -30,15 +26,10 @@ struct Queue {
 impl Queue {
     fn push(&self, suspect: Suspect) {
         let mut waiting = self.waiting.lock();
-        if waiting.contains(&suspect) {
-            return;
+        if waiting.len() < MAX_WAITING && !waiting.contains(&suspect) {
+            waiting.push_back(suspect);
+            self.has_more.notify_one();
         }
-        match suspect.bytes {
-            None => waiting.push_front(suspect),
-            Some(_) => waiting.push_back(suspect),
-        }
-        waiting.truncate(MAX_WAITING);
-        self.has_more.notify_one();
     }
 }
 
@@ -59,27 +50,23 @@ pub(super) async fn run(repairer: Arc<Repairer>, dir: usize) {
             continue;
         }
         if let Err(why) = check(&repairer, &suspect).await {
-            debug!("failed to check {} at offset {}: {why}", suspect.partition, suspect.offset);
+            debug!("failed to check {} at offset {}: {why}", suspect.partition, suspect.base);
         }
         checked.insert(suspect, Instant::now());
     }
 }
 
 async fn check(repairer: &Repairer, suspect: &Suspect) -> Result<(), String> {
-    let Suspect { partition: name, offset, bytes, .. } = suspect.clone();
+    let (name, suspect) = (&suspect.partition, suspect.clone());
     let partition =
         repairer.replicas.partitions().by_name(&name.topic, name.partition).ok_or("it is not open")?;
-    let check =
-        partition.in_repair_queue(move |it| it.with_log(|log| log.begin_check(offset, bytes))).await?;
-    // Work that runs without the lock also fails on a segment that retention or compaction has removed.
-    let check = check.filter(|check| bytes.is_some() || check.result().base == offset).ok_or("it is gone")?;
-    let checked = partition.run_check(check, |_| Duration::ZERO).await?;
-    if !partition.is_damaged() {
-        (repairer.on_whole)(&partition);
+    let check = partition.in_repair_queue(move |it| it.with_log(|log| log.begin_check_of(&suspect))).await?;
+    // Work that runs without the lock also fails on a segment that retention, compaction or a repair has replaced.
+    if let Some(check) = check.flatten() {
+        partition.run_check(check, |_| Duration::ZERO).await?;
     }
-    if bytes.is_some() {
-        sleep(Duration::from_secs_f64(checked.bytes.max(MIN_RANGE_BYTES) as f64 / RANGE_BYTES_PER_SECOND))
-            .await;
+    if !partition.in_repair_queue(|it| it.needs_repair()).await? {
+        (repairer.on_whole)(&partition);
     }
     Ok(())
 }

@@ -102,6 +102,7 @@ impl ReplyTo {
 
     /// Not generic, so that it is compiled once instead of for every API.
     fn reply(frame: ResponseFrame, errors: ErrorCounts, slices: Vec<Slice>) -> Reply {
+        assert!(slices.iter().all(Slice::is_verified), "REPLY-1 records are verified before they are sent");
         let mut slices: Vec<Option<Slice>> = slices.into_iter().map(Some).collect();
         let inserts = frame
             .gathered

@@ -3,11 +3,14 @@
 //! Large slices of a log go from the page cache to the socket with `sendfile`. Small ones are read into the thread's buffer
 //! together with the bytes around them. A response that waits for its client therefore holds no record data and no mapping.
 //! Pages that are not cached are loaded by the log directory's threads first.
+//!
+//! A slice was verified when its response was built. If it has waited long or missed the page cache since, it is verified again.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use ottla_log::Slice;
@@ -26,7 +29,9 @@ const GATHER_BYTES: usize = 256 * 1024;
 const MIN_WINDOW: usize = 64 * 1024;
 const MAX_WINDOW: usize = 1024 * 1024;
 /// The size charged to [`Outbox::memory_bytes`] for a file slice.
-const FILE_PART_BYTES: usize = 64;
+const FILE_PART_BYTES: usize = 384;
+/// For how long the pages of a verified slice are assumed to stay in the page cache.
+const VERIFIED_FOR: Duration = Duration::from_secs(1);
 /// An empty queue keeps room for this many parts.
 const KEPT_PARTS: usize = 16;
 
@@ -63,6 +68,8 @@ pub(crate) struct Outbox {
     parts: VecDeque<Part>,
     memory_bytes: usize,
     retry: Retry,
+    /// How many bytes at the front of the queue need no second verification, and since when. `None` without a file slice.
+    verified: Option<(usize, Instant)>,
 }
 
 impl Outbox {
@@ -83,6 +90,7 @@ impl Outbox {
                     None => {
                         self.memory_bytes += FILE_PART_BYTES;
                         self.parts.push_back(Part::File(slice));
+                        self.verified.get_or_insert_with(|| (usize::MAX, Instant::now()));
                     }
                 },
             }
@@ -139,6 +147,39 @@ impl Outbox {
     /// Waits until the front of the queue is likely to be in the page cache.
     pub(crate) async fn wait_for_disk(&mut self) {
         Box::pin(self.retry.wait()).await;
+        self.verified.iter_mut().for_each(|(bytes, _)| *bytes = 0);
+    }
+
+    /// Returns how many bytes at the front of the queue may be sent, which is 0 if they are not in the page cache.
+    fn verified_bytes(&mut self) -> io::Result<usize> {
+        match self.verified {
+            None => return Ok(usize::MAX),
+            Some((bytes, since)) if bytes > 0 && since.elapsed() < VERIFIED_FOR => return Ok(bytes),
+            Some(_) => {}
+        }
+        let bytes = self.retry.attempt(|retry| {
+            let mut verified = 0;
+            for part in &mut self.parts {
+                let len = part.len().min(MAX_WINDOW - verified);
+                if let Part::File(slice) = part {
+                    match nonblocking::verifying(slice, len, |slice| slice.verify_again(len)) {
+                        Ok(Ok(())) => {}
+                        Ok(Err(error)) => return Err(io::Error::other(error)),
+                        Err(obstacle) => {
+                            retry.record(obstacle);
+                            break;
+                        }
+                    }
+                }
+                verified += len;
+                if verified == MAX_WINDOW {
+                    break;
+                }
+            }
+            Ok(verified)
+        })?;
+        self.verified = Some((bytes, Instant::now()));
+        Ok(bytes)
     }
 
     /// Makes one send of up to `window` bytes. Returns the bytes that were sent and offered, or `None` if the front of the
@@ -147,6 +188,10 @@ impl Outbox {
         thread_local! {
             static GATHERED: RefCell<Vec<u8>> = RefCell::new(vec![0; GATHER_BYTES]);
         }
+        let window = match self.verified_bytes().map_err(SendError::File)? {
+            0 => return Ok(None),
+            verified => window.min(verified),
+        };
         let send = |bytes: &[u8], has_more: bool| match stream
             .try_io(Interest::WRITABLE, || ottla_platform::send(stream.as_fd(), bytes, has_more))
         {
@@ -183,12 +228,17 @@ impl Outbox {
     ///
     /// Returns 0 if the front of the queue is not in the page cache; then call [`Outbox::wait_for_disk`].
     pub(crate) fn gather(&mut self, chunk: &mut [u8]) -> io::Result<usize> {
+        let chunk = match self.verified_bytes()?.min(chunk.len()) {
+            0 => return Ok(0),
+            len => &mut chunk[..len],
+        };
         let filled = self.retry.attempt(|retry| copy(self.parts.iter(), chunk, retry))?;
         self.advance(filled);
         Ok(filled)
     }
 
     fn advance(&mut self, mut sent: usize) {
+        self.verified.iter_mut().for_each(|(bytes, _)| *bytes = bytes.saturating_sub(sent));
         while let Some(part) = self.parts.front_mut() {
             if sent < part.len() {
                 return match part {
@@ -200,6 +250,7 @@ impl Outbox {
             self.parts.pop_front();
         }
         self.memory_bytes = 0;
+        self.verified = None;
         self.parts.shrink_to(KEPT_PARTS);
     }
 }
@@ -253,5 +304,37 @@ fn send_slice(
         Ok(sent) => Ok(Some((sent, len))),
         Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => Err(SendError::File(error)),
         Err(error) => Err(SendError::Socket(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt as _;
+    use std::sync::Arc;
+
+    use ottla_log::{DirOptions, Log, LogConfig, LogDir, OpenOptions, PartitionDir, ReadUpTo};
+    use ottla_records::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_slice_that_has_waited_is_verified_again() {
+        let path = tempfile::tempdir().unwrap();
+        let dir = LogDir::open(path.path(), DirOptions::default()).unwrap();
+        let options = OpenOptions::new(Arc::new(LogConfig::default()), 0, true);
+        let mut log = Log::create(&dir, &PartitionDir::current("t", 0), None, &options).unwrap();
+        let mut batch = BatchBuilder::new(0).leader_epoch(0);
+        batch.append(&NewRecord::new(0, None, Some(&vec![7; 500_000])));
+        log.append_as_follower(0, 0, &batch.build()).unwrap();
+        let slice = log.read(0, 1 << 20, true, ReadUpTo::LogEnd).unwrap().slice;
+        let mut outbox = Outbox { parts: [Part::File(slice)].into(), ..Outbox::default() };
+        let mut gather_after_a_wait = || {
+            outbox.verified = Some((usize::MAX, Instant::now().checked_sub(VERIFIED_FOR).unwrap()));
+            outbox.gather(&mut [0; 100])
+        };
+        assert_eq!(gather_after_a_wait().unwrap(), 100);
+        let segment = path.path().join("t-0/00000000000000000000.log");
+        std::fs::File::options().write(true).open(segment).unwrap().write_all_at(&[8], 1_000).unwrap();
+        assert!(gather_after_a_wait().is_err());
     }
 }

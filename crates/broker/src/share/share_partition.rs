@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_client::in_flight::Records;
 use ottla_log::Slice;
 use ottla_protocol::ErrorCode;
-use ottla_records::{Batch, BatchHeader, HEADER_SIZE};
+use ottla_records::{BatchHeader, HEADER_SIZE};
 use ottla_replication::follower::Fetch;
 use ottla_share::{
     Acknowledged, AcquireLimits, Acquired, DeadLetters, InFlight, LeaderEffect, LeaderSharePartition,
@@ -207,11 +207,15 @@ impl LedSharePartition {
             }
             read => read?,
         };
-        let records = read.slice.unwrap_or_else(Slice::empty);
-        let mut buffer = Vec::new();
+        let mut records = read.slice.unwrap_or_else(Slice::empty);
+        // A share consumer rejects the records of a damaged batch, so its group would never get them, even after the repair.
+        records.distrust();
+        self.partition.verify(&mut records, offset.saturating_add(max_records.max(1)))?;
         let head = |at| {
-            verified_header(&records, at, &mut buffer)?.map_err(|why| {
-                // The repeated fetch makes the broker check these batches.
+            let mut header = [0; HEADER_SIZE];
+            let read =
+                nonblocking::unless_blocked(records.read_at(at, &mut header))?.map_err(|it| it.to_string());
+            read.and_then(|()| BatchHeader::parse(&header).map_err(|it| it.to_string())).map_err(|why| {
                 error!(
                     "{}: failed to read the batch at byte {at} of the read from offset {offset}: {why}",
                     self.key
@@ -291,30 +295,5 @@ impl LedSharePartition {
 
     pub(super) fn next_deadline(&self) -> Option<i64> {
         self.led.lock().next_deadline()
-    }
-}
-
-/// Returns the header of the batch at `at`, after checking the CRC if the slice has the whole batch. A share consumer rejects the
-/// records of a damaged batch, so its group would never get them, even after the repair.
-fn verified_header(
-    records: &Slice,
-    at: usize,
-    buffer: &mut Vec<u8>,
-) -> Result<Result<BatchHeader, String>, RequestError> {
-    let mut read = |len: usize| {
-        buffer.resize(len, 0);
-        let parsed =
-            nonblocking::unless_blocked(records.read_at(at, buffer))?.map_err(|error| error.to_string());
-        Ok::<_, RequestError>(parsed.and_then(|()| {
-            let header = BatchHeader::parse(buffer).map_err(|error| error.to_string())?;
-            if len == header.size_in_bytes() {
-                Batch::parse(buffer).and_then(|batch| batch.verify()).map_err(|error| error.to_string())?;
-            }
-            Ok(header)
-        }))
-    };
-    match read(HEADER_SIZE)? {
-        Ok(header) if at + header.size_in_bytes() <= records.len() => read(header.size_in_bytes()),
-        incomplete => Ok(incomplete),
     }
 }

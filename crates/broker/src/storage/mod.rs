@@ -5,5 +5,6 @@ pub(crate) mod dir_io;
 pub(crate) mod dirs;
 pub(crate) mod disk_lock;
 pub(crate) mod disk_pool;
+mod freshness;
 pub(crate) mod nonblocking;
 pub(crate) mod watched_disk;

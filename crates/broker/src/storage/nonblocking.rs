@@ -63,6 +63,16 @@ pub(crate) enum Obstacle {
     Stuck,
 }
 
+impl Obstacle {
+    /// Extends a cache miss over the first `len` bytes of the slice in which it has occurred.
+    fn of_slice(mut self, slice: &Slice, len: usize) -> Obstacle {
+        if let Obstacle::CacheMiss(ColdRange { bytes, .. }) = &mut self {
+            *bytes = bytes.start.min(slice.position())..bytes.end.max(slice.position() + len as u64);
+        }
+        self
+    }
+}
+
 impl From<Obstacle> for io::Error {
     fn from(obstacle: Obstacle) -> io::Error {
         io::Error::new(io::ErrorKind::WouldBlock, obstacle)
@@ -249,14 +259,22 @@ fn load(range: &ColdRange) {
 /// Checks that the first and the last of a slice's first `len` bytes are in the page cache. If one is not, the cache miss
 /// covers all of them. A gap between the two is rare, and is left to the watchdog.
 pub(crate) fn probe(slice: &Slice, len: usize) -> Result<io::Result<()>, Obstacle> {
-    let probed =
-        [0, len.saturating_sub(1)].into_iter().try_for_each(|at| slice.read_at(at, &mut [0][..len.min(1)]));
-    unless_blocked(probed).map_err(|mut obstacle| {
-        if let Obstacle::CacheMiss(range) = &mut obstacle {
-            range.bytes = slice.position()..slice.position() + len as u64;
-        }
-        obstacle
-    })
+    unless_blocked(slice.probe(len)).map_err(|obstacle| obstacle.of_slice(slice, len))
+}
+
+/// Runs a verification of a slice's first `len` bytes. If it misses the page cache, the miss covers the rest of them.
+pub(crate) fn verifying(
+    slice: &mut Slice,
+    len: usize,
+    verify: impl FnOnce(&mut Slice) -> Result<(), ottla_log::Error>,
+) -> Result<Result<(), ottla_log::Error>, Obstacle> {
+    match verify(slice) {
+        Err(ottla_log::Error::Io { action, path, source }) => match source.downcast::<Obstacle>() {
+            Ok(obstacle) => Err(obstacle.of_slice(slice, len)),
+            Err(source) => Ok(Err(ottla_log::Error::Io { action, path, source })),
+        },
+        verified => Ok(verified),
+    }
 }
 
 /// Returns whether the calling thread is in an attempt.

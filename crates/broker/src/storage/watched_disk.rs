@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::activity::Call;
 use super::dir_io::DirIo;
+use super::freshness::Freshness;
 use super::nonblocking::{self, ColdRange, Obstacle};
 
 /// Writeback of a file starts when it has grown by this much, at the latest. The fsync after a roll then has little left to do.
@@ -71,6 +72,7 @@ struct WatchedFile {
     /// A segment's `partition.metadata`, until the first writeback has synced it.
     topic_id_file: Mutex<Option<PathBuf>>,
     unwritten: Mutex<Option<Unwritten>>,
+    freshness: Mutex<Freshness>,
     file: Arc<dyn DiskFile>,
     shared: Arc<Shared>,
 }
@@ -148,7 +150,13 @@ impl Disk for WatchedDisk {
         self.0.open_files.count.fetch_add(1, Ordering::Relaxed);
         let is_segment = path.extension().is_some_and(|extension| extension == "log");
         let topic_id_file = Mutex::new(is_segment.then(|| path.with_file_name("partition.metadata")));
-        Ok(Arc::new(WatchedFile { topic_id_file, unwritten: Mutex::default(), file, shared: self.0.clone() }))
+        Ok(Arc::new(WatchedFile {
+            topic_id_file,
+            unwritten: Mutex::default(),
+            freshness: Mutex::default(),
+            file,
+            shared: self.0.clone(),
+        }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -206,6 +214,8 @@ impl WatchedFile {
             match ottla_platform::read_cached(file, &mut buf[done..], position + done as u64) {
                 Ok(read) if read > 0 => done += read,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    // The kernel now reads ahead from here, so any later page may come from the disk.
+                    self.freshness.lock().forget();
                     if io.activity.are_reads_stalled() {
                         return Err(Obstacle::Stuck.into());
                     } else if nonblocking::may_wait_for_disk() {
@@ -224,6 +234,11 @@ impl WatchedFile {
             }
         }
         Ok(done)
+    }
+
+    fn written(&self, bytes: Range<u64>) {
+        self.freshness.lock().written(bytes.clone(), ottla_platform::coarse_time_ms());
+        self.write_back(bytes);
     }
 
     /// Starts writeback if it is due after a write of these bytes.
@@ -265,18 +280,26 @@ impl DiskFile for WatchedFile {
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         let len: usize = bufs.iter().map(|buf| buf.len()).sum();
         self.track(Call::Write, |file| file.write_at(bufs, position))?;
-        self.write_back(position..position + len as u64);
+        self.written(position..position + len as u64);
         Ok(())
     }
 
     fn append_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         let len: usize = bufs.iter().map(|buf| buf.len()).sum();
         self.track(Call::Write, |file| file.append_at(bufs, position))?;
-        self.write_back(position..position + len as u64);
+        self.written(position..position + len as u64);
         Ok(())
     }
 
+    fn fresh_from(&self) -> u64 {
+        // Only an attempt's reads notice that pages have left the cache.
+        let notices_misses = nonblocking::is_active() && self.shared.reads_cached.load(Ordering::Relaxed);
+        let fresh = notices_misses.then(|| self.freshness.lock().start(ottla_platform::coarse_time_ms()));
+        fresh.flatten().unwrap_or(u64::MAX)
+    }
+
     fn truncate(&self, len: u64) -> io::Result<()> {
+        self.freshness.lock().forget();
         self.track(Call::Write, |file| file.truncate(len))
     }
 

@@ -148,7 +148,7 @@ impl RemoteLogManager {
         })?;
         self.wait_for_copy_quota(segment.size).await;
         // Every replica deletes its own copy once this one is uploaded.
-        let verified = partition.verify_segment(segment.start_offset).await;
+        let verified = partition.verify_segment(&files.identity).await;
         verified.map_err(|why| format!("failed to verify the next upload of {partition:?}: {why}"))?;
         self.check_marker().await?;
         self.upload(segment, UploadSource { partition: partition.clone(), leader_epoch, files })

@@ -99,6 +99,9 @@ impl RemoteLogManager {
                         written = self.write_objects(task.segment(), source.files.clone()) => written?,
                         () = deposed => break,
                     };
+                    // The files may have been damaged, or read from the disk again, while they were uploaded.
+                    let verified = source.partition.verify_segment(&source.files.identity).await;
+                    verified.map_err(|why| format!("failed to verify what was uploaded: {why}"))?;
                     task.set_custom_metadata(custom_metadata);
                 }
                 Step::ForgetUpload => {
@@ -148,7 +151,7 @@ impl RemoteLogManager {
 }
 
 fn read_indexes(files: ExportedSegment) -> io::Result<SegmentData> {
-    let read = |slice: Slice| slice.to_vec().map(Bytes::from);
+    let read = |slice: Slice| slice.to_vec().map(Bytes::from).map_err(io::Error::other);
     let mut data = SegmentData::new(Arc::new(SegmentFile(files.log)));
     data.offset_index = read(files.offset_index)?;
     data.time_index = read(files.time_index)?;

@@ -183,7 +183,7 @@ impl Tracker {
             at += entry.bytes().len();
             if end <= log.position && read.is_none() {
                 continue;
-            } else if end <= log.position {
+            } else if read.is_some() && entry.as_batch().map_or(end - 1, |it| it.base_offset) < log.position {
                 return Err("the offsets of the batches do not ascend".to_owned());
             }
             entry.verify().map_err(|error| error.to_string())?;

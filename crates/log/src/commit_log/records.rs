@@ -75,7 +75,7 @@ impl CommitLogRecord {
 
 /// A blocking reader that yields records in offset order up to the log end.
 ///
-/// It verifies each batch's CRC and ends after the first error. It counts as a handle, so the log stays open
+/// It verifies each batch and ends after the first error. It counts as a handle, so the log stays open
 /// while it exists. As an iterator it yields owned records; [`Records::next_borrowed`] is cheaper if each
 /// record is used only until the next.
 #[derive(Debug)]
@@ -196,7 +196,6 @@ impl Records {
                             "found a batch with base offset {found} where {due} was expected"
                         )));
                     }
-                    batch.verify().map_err(|error| corrupt(&error))?;
                     self.is_unpacked = batch.compression() != Some(Compression::None);
                     let end = self.position + batch.size_in_bytes();
                     self.body = self.position + HEADER_SIZE..end;
@@ -229,10 +228,10 @@ impl Records {
                         return Ok(true);
                     }
                 }
-                // The last batch of a chunk may be partial.
+                // The chunk has ended.
                 Err(error) if error.is_torn() => {
                     self.position = 0;
-                    self.chunk.fill(&self.shared, self.next, self.expected.is_some())?;
+                    self.chunk.fill(&self.shared, self.next)?;
                     if self.chunk.filled == 0 {
                         return Ok(false);
                     }

@@ -192,6 +192,10 @@ impl DiskFile for BlockingFile {
         self.file.read_at(buf, position)
     }
 
+    fn read_stored_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_stored_at(buf, position)
+    }
+
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         // Copy the slices, because a partial write advances them.
         self.space.wait_for(|| self.file.write_at(&mut bufs.to_vec(), position))
@@ -199,6 +203,10 @@ impl DiskFile for BlockingFile {
 
     fn truncate(&self, len: u64) -> io::Result<()> {
         self.space.wait_for(|| self.file.truncate(len))
+    }
+
+    fn fresh_from(&self) -> u64 {
+        self.file.fresh_from()
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -37,6 +37,7 @@ use offline::OfflineState;
 pub use removal::{Removal, RemovalReason};
 pub use shutdown::CleanShutdown;
 pub use suspects::Suspect;
+pub(crate) use suspects::{Finding, Suspects};
 
 /// The lock file of a log directory.
 pub const LOCK_FILE: &str = ".lock";
@@ -153,7 +154,7 @@ struct Shared {
     pending_renames: Mutex<Vec<PathBuf>>,
     lock: Mutex<Option<LockGuard>>,
     observer: OnceLock<removal::Observer>,
-    suspect_observer: OnceLock<suspects::Observer>,
+    suspects: Arc<Suspects>,
 }
 
 /// A `.deleted` file that is scheduled for removal.
@@ -206,7 +207,7 @@ impl LogDir {
                 flusher: Flusher::default(),
                 lock: Mutex::new(lock),
                 observer: OnceLock::new(),
-                suspect_observer: OnceLock::new(),
+                suspects: Arc::default(),
             }),
         })
     }

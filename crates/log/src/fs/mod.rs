@@ -116,6 +116,10 @@ pub trait Disk: Send + Sync + Debug {
 pub trait DiskFile: Send + Sync + Debug {
     /// Reads at `position` until `buf` is full or the file ends; returns the bytes read.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
+    /// Like [`DiskFile::read_at`], but never from a copy of this process: these are the bytes that `sendfile` would send.
+    fn read_stored_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.read_at(buf, position)
+    }
     /// Writes all of `bufs` contiguously at `position`. After an error, any part may have been written.
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
     /// Like [`DiskFile::write_at`], but fails if the file ends before `position`. Another program has then truncated it, and
@@ -142,6 +146,11 @@ pub trait DiskFile: Send + Sync + Debug {
     }
     /// Hints that nothing more will be appended, so that what served the file's tail can be freed.
     fn appends_ended(&self) {}
+    /// Returns the position from which the file's bytes have just been appended and have not left memory, so that a read need not
+    /// verify them. By default there are no such bytes.
+    fn fresh_from(&self) -> u64 {
+        u64::MAX
+    }
     /// Makes the file's bytes and length durable.
     fn sync(&self) -> io::Result<()>;
     /// Makes all writes to this file's file system since it was opened durable (`syncfs`), or returns `None`

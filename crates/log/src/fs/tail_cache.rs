@@ -174,6 +174,10 @@ impl DiskFile for TailCachedFile {
         if is_cached { Ok(buf.len()) } else { self.file.read_at(buf, position) }
     }
 
+    fn read_stored_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_stored_at(buf, position)
+    }
+
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         // The write consumes `bufs`.
         self.tail.lock().append(bufs, position);
@@ -197,6 +201,10 @@ impl DiskFile for TailCachedFile {
     fn appends_ended(&self) {
         self.tail.lock().forget();
         self.file.appends_ended();
+    }
+
+    fn fresh_from(&self) -> u64 {
+        self.file.fresh_from()
     }
 
     fn sync(&self) -> io::Result<()> {

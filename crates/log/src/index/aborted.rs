@@ -1,17 +1,21 @@
 //! `%020d.txnindex`: aborted transactions, in the order of their markers. Entries of 34 bytes: version 0 i16,
 //! producer id i64, first offset i64, last offset (of the marker) i64, last stable offset at that moment i64.
 //! The file is created when the first transaction is aborted.
+//!
+//! The format has no checksum, and no few batches can confirm an entry. So a checksum of each page stays in memory, and every
+//! read compares it. Their sum is the index's [seal](crate::log), which covers the time when the log is closed.
 
 use ottla_records::crc::crc32c;
 use ottla_records::ids::{Offset, ProducerId};
+use ottla_records::mutant;
 
 use super::{FileKind, SegmentFiles};
 use crate::error::Error;
 
 const SIZE: u64 = 34;
 const KIND: FileKind = FileKind::TxnIndex;
-/// The number of entries per read.
-const CHUNK: usize = 120;
+/// The number of entries in a page, which is the unit of reading.
+const PAGE: usize = 120;
 
 /// An aborted transaction, as stored in the transaction index (Kafka: `AbortedTxn`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,17 +60,29 @@ impl AbortedTxn {
     }
 }
 
+/// Returns the sum of the CRCs of these entries.
+pub(crate) fn checksum_of(entries: &[u8]) -> u32 {
+    entries.chunks(SIZE as usize).map(crc32c).fold(0, u32::wrapping_add)
+}
+
+/// What is remembered of [`PAGE`] entries of the file, or of its last ones.
+#[derive(Debug, Clone, Copy)]
+struct Page {
+    checksum: u32,
+    /// The offset of the last entry's marker.
+    last_offset: Offset,
+}
+
 /// The transaction index of a segment; most segments have none.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct AbortedIndex {
     /// Entries in the file.
     entries: u32,
+    pages: Vec<Page>,
     /// Old entries after those in the file, which recovery overwrites.
     stale: u32,
     /// Entries that are not written yet because the disk was full.
     pending: Vec<AbortedTxn>,
-    /// The sum of the entries' CRCs.
-    checksum: u32,
     /// Whether a power loss may bring back entries that this process or an earlier one has truncated.
     may_be_truncated: bool,
 }
@@ -78,18 +94,38 @@ impl AbortedIndex {
         if len % SIZE != 0 || len / SIZE > i32::MAX as u64 {
             return Ok(None);
         }
-        let index = AbortedIndex { entries: (len / SIZE) as u32, ..AbortedIndex::default() };
-        let (mut previous, mut checksum) = (files.base - 1, 0);
-        let sound = index.visit(files, |txn| {
-            let ascending = txn.last_offset > previous && txn.first_offset <= txn.last_offset;
-            (previous, checksum) = (txn.last_offset, txn.add_to(checksum));
-            ascending
-        });
-        match sound {
-            Ok(sound) => Ok(sound.then_some(AbortedIndex { checksum, ..index })),
-            Err(Error::Corrupt { .. }) => Ok(None),
-            Err(error) => Err(error),
+        let (mut index, mut buffer) = (AbortedIndex::default(), [0; PAGE * SIZE as usize]);
+        let mut previous = files.base - 1;
+        for position in (0..len).step_by(buffer.len()) {
+            let page = &mut buffer[..(len - position).min(PAGE as u64 * SIZE) as usize];
+            if files.read(KIND, page, position)? < page.len() {
+                return Ok(None);
+            }
+            for entry in page.chunks_exact(SIZE as usize) {
+                let is_next =
+                    |txn: &AbortedTxn| txn.last_offset > previous && txn.first_offset <= txn.last_offset;
+                let Some(txn) = AbortedTxn::decode(entry).ok().filter(is_next) else { return Ok(None) };
+                previous = txn.last_offset;
+                index.count_written(&txn);
+            }
         }
+        Ok(Some(index))
+    }
+
+    /// Counts an entry that is now the last one in the file.
+    fn count_written(&mut self, txn: &AbortedTxn) {
+        let page = self.pages.pop_if(|_| !(self.entries as usize).is_multiple_of(PAGE));
+        let checksum = txn.add_to(page.map_or(0, |page| page.checksum));
+        self.pages.push(Page { checksum, last_offset: txn.last_offset });
+        self.entries += 1;
+    }
+
+    /// Returns the length that the file should have, and the [checksum](checksum_of) of those bytes.
+    pub(crate) fn written(&self) -> (u64, u32) {
+        (
+            u64::from(self.entries) * SIZE,
+            self.pages.iter().map(|page| page.checksum).fold(0, u32::wrapping_add),
+        )
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -101,8 +137,9 @@ impl AbortedIndex {
         !self.is_empty() || self.may_be_truncated
     }
 
+    /// Returns the sum of the entries' CRCs.
     pub(crate) fn checksum(&self) -> u32 {
-        self.checksum
+        self.pending.iter().fold(self.written().1, |checksum, txn| txn.add_to(checksum))
     }
 
     pub(crate) fn has_pending(&self) -> bool {
@@ -110,7 +147,6 @@ impl AbortedIndex {
     }
 
     pub(crate) fn push(&mut self, files: SegmentFiles<'_>, txn: &AbortedTxn) -> Result<(), Error> {
-        self.checksum = txn.add_to(self.checksum);
         self.pending.push(*txn);
         match self.write(files) {
             // The marker is already in the log, so keep the entry in memory, as the other indexes do.
@@ -134,19 +170,28 @@ impl AbortedIndex {
             0 => files.undo_write(KIND, position, error),
             _ => error,
         })?;
-        let written = self.pending.len() as u32;
-        self.entries += written;
-        self.stale = self.stale.saturating_sub(written);
-        self.pending = Vec::new();
+        self.stale = self.stale.saturating_sub(self.pending.len() as u32);
+        std::mem::take(&mut self.pending).iter().for_each(|txn| self.count_written(txn));
         Ok(())
+    }
+
+    /// Adds an entry in memory.
+    pub(crate) fn add(&mut self, txn: AbortedTxn) {
+        self.pending.push(txn);
     }
 
     /// Starts rebuilding the index. The old entries stay in the file until [`AbortedIndex::finish`], so that
     /// a power loss meanwhile cannot make aborted records visible.
     pub(crate) fn restart(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        *self = AbortedIndex::default();
+        self.replace_file(files)
+    }
+
+    /// Has the entries of an index that is only in memory overwrite those in the file, as after [`AbortedIndex::restart`].
+    pub(crate) fn replace_file(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         let len = files.len(KIND)?;
-        let stale = u32::try_from(len.unwrap_or(0).div_ceil(SIZE)).unwrap_or(u32::MAX);
-        *self = AbortedIndex { stale, may_be_truncated: len.is_some(), ..AbortedIndex::default() };
+        self.stale = u32::try_from(len.unwrap_or(0).div_ceil(SIZE)).unwrap_or(u32::MAX);
+        self.may_be_truncated = len.is_some();
         Ok(())
     }
 
@@ -161,20 +206,20 @@ impl AbortedIndex {
     /// Removes the transactions whose marker is at or after `offset`.
     pub(crate) fn truncate_to(&mut self, files: SegmentFiles<'_>, offset: Offset) -> Result<(), Error> {
         self.pending.retain(|txn| txn.last_offset < offset);
-        let (mut keep, mut checksum) = (0, 0);
-        self.visit(files, |txn| {
-            let before = txn.last_offset < offset;
-            if before {
-                (keep, checksum) = (keep + 1, txn.add_to(checksum));
-            }
-            before
-        })?;
-        self.checksum = checksum;
-        if keep < self.entries {
-            files.truncate(KIND, u64::from(keep) * SIZE)?;
-            self.entries = keep;
-            self.may_be_truncated = true;
+        let whole = self.pages.partition_point(|page| page.last_offset < offset);
+        if whole == self.pages.len() {
+            return Ok(());
         }
+        let mut rest = Vec::new();
+        self.visit(files, whole, |txn| {
+            rest.extend((txn.last_offset < offset).then_some(*txn));
+            txn.last_offset < offset
+        })?;
+        files.truncate(KIND, (whole * PAGE + rest.len()) as u64 * SIZE)?;
+        self.pages.truncate(whole);
+        self.entries = (whole * PAGE) as u32;
+        rest.iter().for_each(|txn| self.count_written(txn));
+        self.may_be_truncated = true;
         Ok(())
     }
 
@@ -187,7 +232,8 @@ impl AbortedIndex {
         to: Offset,
         into: &mut Vec<AbortedTxn>,
     ) -> Result<bool, Error> {
-        let go_on = self.visit(files, |txn| {
+        let first_page = self.pages.partition_point(|page| page.last_offset < from);
+        let go_on = self.visit(files, first_page, |txn| {
             if txn.last_offset >= from && txn.first_offset < to {
                 into.push(*txn);
             }
@@ -197,29 +243,29 @@ impl AbortedIndex {
         Ok(!go_on)
     }
 
-    /// Calls `each` with the entries in order until it returns false. Returns whether it never did.
+    /// Calls `each` with the entries from a page on, in order, until it returns false. Returns whether it never did.
     fn visit(
         &self,
         files: SegmentFiles<'_>,
+        first_page: usize,
         mut each: impl FnMut(&AbortedTxn) -> bool,
     ) -> Result<bool, Error> {
-        let mut bytes = [0; CHUNK * SIZE as usize];
-        let mut at = 0;
-        while at < self.entries {
-            let count = (self.entries - at).min(CHUNK as u32);
-            let page = &mut bytes[..count as usize * SIZE as usize];
-            let position = u64::from(at) * SIZE;
-            if files.read(KIND, page, position)? < page.len() {
+        let mut buffer = [0; PAGE * SIZE as usize];
+        for (number, page) in self.pages.iter().enumerate().skip(first_page) {
+            let count = (self.entries as usize - number * PAGE).min(PAGE);
+            let (bytes, position) = (&mut buffer[..count * SIZE as usize], (number * PAGE) as u64 * SIZE);
+            if files.read(KIND, bytes, position)? < bytes.len() {
                 return Err(files.corrupt(KIND, position, "the index file was truncated while in use"));
             }
-            for (n, entry) in page.chunks_exact(SIZE as usize).enumerate() {
-                let txn = AbortedTxn::decode(entry)
-                    .map_err(|reason| files.corrupt(KIND, position + n as u64 * SIZE, reason))?;
-                if !each(&txn) {
+            if checksum_of(bytes) != page.checksum && !mutant::is("transaction-index-trusted") {
+                return Err(files.corrupt(KIND, position, "its entries have changed"));
+            }
+            for entry in bytes.chunks_exact(SIZE as usize) {
+                if !each(&AbortedTxn::decode(entry).map_err(|reason| files.corrupt(KIND, position, reason))?)
+                {
                     return Ok(false);
                 }
             }
-            at += count;
         }
         Ok(self.pending.iter().all(&mut each))
     }

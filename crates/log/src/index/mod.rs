@@ -18,8 +18,8 @@ use crate::dir::LogDir;
 use crate::error::Error;
 use crate::fs::{DiskFile, OpenMode};
 
-pub(crate) use aborted::AbortedIndex;
 pub use aborted::AbortedTxn;
+pub(crate) use aborted::{AbortedIndex, checksum_of};
 pub(crate) use offset::OffsetEntry;
 pub(crate) use time::TimeEntry;
 
@@ -29,7 +29,7 @@ const BUFFERED: usize = 64;
 const PAGE: usize = 4096;
 
 /// The files of a segment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum FileKind {
     Log,
     OffsetIndex,
@@ -86,12 +86,14 @@ impl SegmentFiles<'_> {
             .dir
             .handles()
             .get(self.key + kind as u64, || self.dir.disk().open(&self.path_of(kind), OpenMode::Write));
-        opened.map_err(|source| {
-            if source.kind() == std::io::ErrorKind::NotFound {
-                self.dir.report_suspect(self.path, self.base, None);
-            }
-            Error::io("open", &self.path_of(kind), source)
+        opened.map_err(|source| match Error::io("open", &self.path_of(kind), source) {
+            error if error.is_not_found() => self.report(kind, error),
+            error => error,
         })
+    }
+
+    fn report(&self, kind: FileKind, error: Error) -> Error {
+        self.dir.suspects().report(self.path, (self.base, self.key), kind, error)
     }
 
     /// Returns a reference to the file if it is open. It does not keep the file open.
@@ -131,10 +133,7 @@ impl SegmentFiles<'_> {
     /// Converts the failure of a read, which may be a bad sector.
     #[cold]
     pub(crate) fn read_error(&self, kind: FileKind, source: std::io::Error) -> Error {
-        if source.kind() != std::io::ErrorKind::WouldBlock {
-            self.dir.report_suspect(self.path, self.base, None);
-        }
-        Error::io("read", &self.path_of(kind), source)
+        self.report(kind, Error::io("read", &self.path_of(kind), source))
     }
 
     pub(crate) fn write(&self, kind: FileKind, bytes: &[u8], position: u64) -> Result<(), Error> {
@@ -181,8 +180,7 @@ impl SegmentFiles<'_> {
 
     /// Reports the segment as a suspect, and returns the error.
     pub(crate) fn corrupt(&self, kind: FileKind, position: u64, reason: impl Into<String>) -> Error {
-        self.dir.report_suspect(self.path, self.base, None);
-        Error::corrupt(&self.path_of(kind), position, reason)
+        self.report(kind, Error::corrupt(&self.path_of(kind), position, reason))
     }
 }
 
@@ -239,8 +237,14 @@ impl<E: Entry> Index<E> {
         !self.pending.is_empty()
     }
 
-    pub(crate) fn push(&mut self, files: SegmentFiles<'_>, entry: E) -> Result<(), Error> {
+    /// Adds an entry in memory.
+    pub(crate) fn push(&mut self, entry: E) {
         self.pending.push(entry);
+    }
+
+    /// Writes the buffered entries if there are enough of them.
+    #[inline]
+    pub(crate) fn write_if_due(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         if self.pending.len() < BUFFERED {
             return Ok(());
         }

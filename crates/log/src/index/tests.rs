@@ -45,7 +45,8 @@ fn written_and_buffered_entries_are_found() {
         let mut index = Index::default();
         index.reset(files).unwrap();
         for n in 0..count {
-            index.push(files, entry(n)).unwrap();
+            index.push(entry(n));
+            index.write_if_due(files).unwrap();
         }
         for round in 0..2 {
             assert_eq!(index.len(), count);
@@ -142,7 +143,8 @@ proptest! {
         for (grow, cut, write) in steps {
             for _ in 0..grow {
                 let next = entry(model.last().map_or(0, |last| last.offset / 10 + 1));
-                index.push(files, next).unwrap();
+                index.push(next);
+ index.write_if_due(files).unwrap();
                 model.push(next);
             }
             if write {

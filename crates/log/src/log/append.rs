@@ -347,7 +347,11 @@ impl Log {
         if self.end == self.recovery_point {
             self.unflushed_since_ms = now_ms;
         }
+        let mut end = self.end;
         for batch in written {
+            if batch.base_offset > std::mem::replace(&mut end, batch.last_offset + 1) {
+                self.last_gap_end = batch.base_offset;
+            }
             if batch.magic >= 2 {
                 self.epochs.assign(batch.leader_epoch, batch.base_offset);
             } else {

@@ -51,6 +51,9 @@ impl Log {
     /// either the result of compaction or a lost tail. The records after it are kept, because they may be the only copy. A
     /// follower must truncate to this offset before it fetches, and then call [`Log::accept_gaps`]. The gap is reported again
     /// after a restart until then.
+    ///
+    /// A gap before the last batch of a log that is not compacted counts too, after a crash. No later batch and no checkpoint
+    /// shows whether that batch's base offset is damaged.
     pub fn unverified_gap(&self) -> Option<Offset> {
         self.unverified_gap
     }
@@ -113,8 +116,7 @@ impl Log {
         if let Some(base) = unverified.map(|boundary| boundary.base).min() {
             let previous = &self.segments[self.segment_at(base - 1)];
             let end = previous.next_offset(previous.files(&self.dir, &self.path))?;
-            self.unverified_gap = Some(end);
-            self.unconfirmed = self.unconfirmed.min(end);
+            self.unverified_gap = Some(self.unverified_gap.map_or(end, |later| later.min(end)));
         }
         Ok(())
     }

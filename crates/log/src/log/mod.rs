@@ -15,6 +15,7 @@ mod partition_metadata;
 mod read;
 mod recover;
 mod repair;
+mod replay;
 mod retention;
 mod roll;
 mod seals;
@@ -39,7 +40,7 @@ pub use compact::{
 pub use identity::LogIdentity;
 pub use open::{LoadReport, OpenOptions, Repair};
 pub use read::{Fetched, ReadUpTo};
-pub use repair::{CheckedSegment, Offered, Rewrite, RewriteStep, SegmentCheck};
+pub use repair::{CheckedSegment, Examination, Offered, Rewrite, RewriteStep, SegmentCheck};
 pub use retention::Deleted;
 pub use tiered::{ExportedSegment, LogPrefix};
 pub use times::TimestampOffset;
@@ -51,9 +52,11 @@ use crate::config::LogConfig;
 use crate::dir::{LogDir, PartitionDir, RemovalReason};
 use crate::epochs::{EpochEntry, Epochs};
 use crate::error::Error;
+use crate::holes::Doubt;
 use crate::location::Location;
 use crate::producers::{ProducerEntry, Producers, VerificationGuard};
-use crate::segment::Segment;
+use crate::segment::{Located, Segment};
+use crate::verify::{Bounds, Previous};
 
 /// The log of one partition (Kafka: `UnifiedLog`).
 ///
@@ -127,8 +130,14 @@ pub struct Log {
     /// The seals on disk. Those of restored producer snapshots come first.
     seals: Vec<Seal>,
     inventory: Inventory,
+    /// The base offset of the last batch that was appended after a gap.
+    last_gap_end: Offset,
     /// Whether any segment has holes.
     has_holes: bool,
+    /// The highest doubt of any segment.
+    doubt: Option<Doubt>,
+    /// The producer state after the last examined segment, which spares the next examination a replay.
+    examined_state: Option<Box<LogPrefix>>,
     /// See [`Log::is_state_incomplete`].
     is_state_incomplete: bool,
     /// See [`Log::unverified_gap`].
@@ -160,12 +169,13 @@ impl RecentBatches {
         self.count = 0;
     }
 
-    /// Returns the position and size of the batch with base offset `offset`, in a segment of `end` bytes.
-    fn find(&self, offset: Offset, end: u32) -> Option<(u32, u32)> {
+    /// Returns the batch with base offset `offset`, in a segment of `end` bytes.
+    fn find(&self, offset: Offset, end: u32) -> Option<Located> {
         let batches = &self.batches[..usize::from(self.count)];
         let at = batches.iter().rposition(|(base, _)| *base == offset)?;
         let next = batches.get(at + 1).map_or(end, |(_, position)| *position);
-        Some((batches[at].1, next - batches[at].1))
+        let position = batches[at].1;
+        Some(Located { position, size: next - position, previous: Previous::ending_at(offset) })
     }
 }
 
@@ -419,6 +429,16 @@ impl Log {
     /// segments.
     fn segment_at(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)
+    }
+
+    /// Returns the offset after the segment at index `at`.
+    fn end_of_segment(&self, at: usize) -> Offset {
+        self.segments.get(at + 1).map_or(self.end, |next| next.base)
+    }
+
+    /// Returns what the batches of the segment at index `at` are verified against.
+    fn bounds(&self, at: usize) -> Bounds<'_> {
+        Bounds { base: self.segments[at].base, end: self.end_of_segment(at), epochs: Some(self.epochs()) }
     }
 
     fn snapshot_path(&self, offset: Offset) -> PathBuf {

@@ -404,6 +404,7 @@ impl Log {
             log.save_log_start()?;
         }
         log.load_boundaries()?;
+        log.unconfirmed = log.unconfirmed.min(log.unverified_gap.unwrap_or(Offset::MAX));
         if options.clean {
             log.prune_boundaries(log.recovery_point)?;
             if log.config.compact {
@@ -517,7 +518,10 @@ impl Log {
             boundaries: Vec::new(),
             seals: Vec::new(),
             inventory: Inventory::default(),
+            last_gap_end: 0,
             has_holes: false,
+            doubt: None,
+            examined_state: None,
             is_state_incomplete: false,
             unverified_gap: None,
             location: None,
@@ -609,7 +613,15 @@ impl Log {
         report: &mut LoadReport,
     ) -> Result<Option<Offset>, Error> {
         let Some(last) = self.segments.last() else { return Ok(None) };
-        match last.next_offset(last.files(&self.dir, &self.path)) {
+        let files = last.files(&self.dir, &self.path);
+        match last.tail(files) {
+            // A closed log ends at its recovery point and its last snapshot, so the last batch has moved up.
+            Ok((end, true))
+                if end > options.recovery_point && self.snapshots.last() == Some(&options.recovery_point) =>
+            {
+                let reason = format!("it ends at offset {end} instead of {}", options.recovery_point);
+                Err(files.corrupt(FileKind::Log, last.size.into(), reason))
+            }
             Err(Error::Corrupt { .. }) => {
                 let at = self.segments.len() - 1;
                 let file = last.files(&self.dir, &self.path).path_of(FileKind::Log);
@@ -618,7 +630,7 @@ impl Log {
                 let producers = self.rebuild_indexes(at, options, report)?;
                 Ok(Some(producers.end_offset))
             }
-            end => end.map(Some),
+            tail => tail.map(|(end, _)| Some(end)),
         }
     }
 

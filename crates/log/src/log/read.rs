@@ -6,7 +6,7 @@ use super::Log;
 use crate::error::Error;
 use crate::index::{AbortedTxn, FileKind};
 use crate::segment::Located;
-use crate::slice::Slice;
+use crate::slice::{Expected, Slice};
 
 /// The upper bound of a read (Kafka: `FetchIsolation`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,11 +22,12 @@ pub enum ReadUpTo {
 /// The result of [`Log::read`] (Kafka: `FetchDataInfo`).
 #[derive(Debug, Clone)]
 pub struct Fetched {
-    /// The batches. The first may start before the requested offset, and the last may be partial.
+    /// The batches. The first may start before the requested offset. The last may be partial until the slice is verified, and if it
+    /// needs no verification.
     pub slice: Slice,
     /// Transactions aborted in the range that was read; only for [`ReadUpTo::LastStableOffset`].
     pub aborted: Vec<AbortedTxn>,
-    /// Whether the first batch exceeds `max_bytes`, so that the slice holds only part of it.
+    /// Whether the first batch exceeds `max_bytes`, so that the slice holds no whole batch.
     pub first_incomplete: bool,
 }
 
@@ -40,12 +41,25 @@ impl Log {
     /// Reads at most `max_bytes` from one segment, starting at the batch that contains `offset`. With
     /// `min_one`, returns at least one complete batch if there is one.
     ///
-    /// An offset between the `up_to` bound and the log end gives an empty result. CRCs are not verified.
+    /// An offset between the `up_to` bound and the log end gives an empty result. The batches are [verified](Slice::verify),
+    /// and the result ends before a damaged one.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if `offset` is below the log start offset, [remote](Log::is_remote) or above the log
-    /// end offset. [`Error::Corrupt`] if the next batch may be in a [hole](Log::holes).
+    /// end offset. [`Error::Corrupt`] if the next batch or an index is damaged, or the batch may be in a [hole](Log::holes).
     pub fn read(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        min_one: bool,
+        up_to: ReadUpTo,
+    ) -> Result<Fetched, Error> {
+        let mut fetched = self.begin_read(offset, max_bytes, min_one, up_to)?;
+        fetched.slice.verify().map(|()| fetched)
+    }
+
+    /// Like [`Log::read`], but only finds the batches. [`Slice::verify`] or [`Slice::to_vec`] then reads them, without the log's lock.
+    pub fn begin_read(
         &self,
         offset: Offset,
         max_bytes: usize,
@@ -73,7 +87,8 @@ impl Log {
             }
         };
         let segment = &self.segments[at];
-        let end = match segment.holes().iter().find(|hole| hole.bytes.start > located.position) {
+        let hole = segment.holes().iter().find(|hole| hole.bytes.start > located.position);
+        let end = match hole {
             Some(hole) if hole.offsets.start <= bound => hole.bytes.start,
             _ => self.position_of_bound(at, bound)?,
         };
@@ -83,15 +98,27 @@ impl Log {
         if len == 0 {
             return Ok(Fetched::nothing());
         }
-        let file = segment.files(&self.dir, &self.path).file(FileKind::Log)?;
-        let slice = Slice::new(segment.key, file, self.dir.windows().clone(), located.position, len);
-        let mut aborted = Vec::new();
+        let (files, next_base) = (segment.files(&self.dir, &self.path), self.end_of_segment(at));
+        let file = files.file(FileKind::Log)?;
+        // Only a verification tells the caller about gaps.
+        let is_fresh = u64::from(located.position) >= file.fresh_from() && offset >= self.last_gap_end;
+        let (mut aborted, mut aborted_end) = (Vec::new(), next_base);
         if up_to == ReadUpTo::LastStableOffset && self.segments[at..].iter().any(|s| !s.aborted.is_empty()) {
-            let files = segment.files(&self.dir, &self.path);
-            let next_base = self.segments.get(at + 1).map_or(self.end, |next| next.base);
-            let upper = segment.offset_from_position(files, located.position + len)?.unwrap_or(next_base);
-            self.collect_aborted(at, offset, upper, &mut aborted)?;
+            // The verification confirms this use of the index.
+            if !is_fresh {
+                aborted_end =
+                    segment.offset_from_position(files, located.position + len)?.unwrap_or(next_base);
+            }
+            self.collect_aborted(at, offset, aborted_end, &mut aborted)?;
         }
+        let expected = Expected {
+            offset,
+            aborted_end,
+            end: (next_base, hole.map_or(segment.size, |hole| hole.bytes.start)),
+            epochs: self.epochs.covering(located.previous.end - 1..next_base).into(),
+        };
+        let bytes = located.position..located.position + len;
+        let slice = Slice::of_batches((files, file), (bytes, located.previous), expected, is_fresh);
         Ok(Fetched { slice, aborted, first_incomplete: wanted < located.size })
     }
 
@@ -135,21 +162,20 @@ impl Log {
     }
 
     /// Finds the segment's first batch whose last offset is at least `offset`.
-    fn locate(&self, segment: usize, offset: Offset) -> Result<Option<Located>, Error> {
+    pub(super) fn locate(&self, segment: usize, offset: Offset) -> Result<Option<Located>, Error> {
         let found = &self.segments[segment];
         if segment + 1 == self.segments.len()
-            && let Some((position, size)) = self.recent.find(offset, found.size)
+            && let Some(located) = self.recent.find(offset, found.size)
         {
-            return Ok(Some(Located { position, size }));
+            return Ok(Some(located));
         }
-        found.locate(found.files(&self.dir, &self.path), offset)
+        found.locate(found.files(&self.dir, &self.path), self.bounds(segment), offset)
     }
 
     /// Returns the position in the segment at which a read limited to `bound` must stop.
     fn position_of_bound(&self, segment: usize, bound: Offset) -> Result<u32, Error> {
         let size = self.segments[segment].size;
-        let next_base = self.segments.get(segment + 1).map_or(self.end, |next| next.base);
-        if bound >= next_base {
+        if bound >= self.end_of_segment(segment) {
             return Ok(size);
         }
         Ok(self.locate(segment, bound)?.map_or(size, |located| located.position))

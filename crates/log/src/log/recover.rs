@@ -1,20 +1,18 @@
 //! Crash recovery: verifies batches and rebuilds indexes, leader epochs and producer state (Kafka:
 //! `LogLoader.recoverLog`).
 
-use ottla_records::ids::{LeaderEpoch, Offset};
-use ottla_records::mutant;
+use ottla_records::ids::Offset;
+use ottla_records::{gaps, mutant};
 
 use super::Log;
 use super::damage::{InvalidBatch, has_blank_sector};
-use super::import::is_jump;
 use super::open::{LoadReport, OpenOptions, Repair};
 use crate::dir::RemovalReason;
 use crate::error::Error;
-use crate::fs::read_file;
-use crate::index::{AbortedTxn, FileKind, Index, OffsetEntry, SegmentFiles};
-use crate::producers::{Checked, Incoming, Origin, Producers, Transaction, snapshot};
-use crate::segment::{MAX_SIZE, Segment};
-use crate::walk::Batches;
+use crate::index::{FileKind, Index, OffsetEntry};
+use crate::producers::Producers;
+use crate::verify::{Bounds, Flaw, base_offset, is_stray};
+use crate::walk::{Batches, Found};
 
 impl Log {
     /// Loads the indexes of trusted segments and recovers the others. Returns the producer state at the log
@@ -83,6 +81,7 @@ impl Log {
             producers = Some(self.recover_segment(at, producers.take(), options, report)?);
             self.is_state_incomplete |= !self.segments[at].holes().is_empty();
             if self.is_state_incomplete {
+                self.segments[at].is_index_partial = true;
                 self.begin_rebuild(at)?;
             }
             at += 1;
@@ -105,6 +104,7 @@ impl Log {
         }
         self.begin_rebuild(at)?;
         let recovered = self.recover_segment(at, None, options, report)?;
+        self.segments[at].is_index_partial = self.is_state_incomplete;
         // No flush would sync them.
         self.sync_indexes(at)?;
         self.dir.sync_dir(&self.path)?;
@@ -180,16 +180,12 @@ impl Log {
     fn verify_segment(&self, at: usize) -> Result<(), Error> {
         let files = self.segments[at].files(&self.dir, &self.path);
         let file = files.file(FileKind::Log)?;
-        let mut batches = Batches::new(files, &*file, 0, self.segments[at].size.into());
-        let mut end = self.segments[at].base;
-        while let Some((position, entry)) = batches.next()? {
-            let verified =
-                entry.and_then(|entry| entry.verify().map(|()| entry.last_offset().saturating_add(1)));
-            end =
-                verified.map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
-        }
-        // A file that was cut between two batches looks compacted, but its index still names the lost ones.
         let (segment, next) = (&self.segments[at], self.segments[at + 1].base);
+        let bounds = Bounds { base: segment.base, end: next, epochs: None };
+        let mut batches = Batches::new(&files, &*file, 0..segment.size, bounds);
+        while batches.next()?.is_some() {}
+        let end = batches.previous().end;
+        // A file that was cut between two batches looks compacted, but its index still names the lost ones.
         if let Some(index) = Index::<OffsetEntry>::load(files)?
             && let Some(last) = index.last(files)?
             && last.position >= segment.size.max(1)
@@ -244,63 +240,71 @@ impl Log {
             return Ok(producers);
         }
         let is_trusted = options.clean || at < self.segment_at(options.recovery_point);
-        let mut epoch = self.epoch_before(base);
+        // A segment that is not trusted may overlap the next one, if that has come back after its deletion.
+        let next_base = self.segments.get(at + 1).filter(|_| is_trusted).map(|next| next.base);
+        let bounds = Bounds { base, end: next_base.unwrap_or(base.saturating_add(1 << 31)), epochs: None };
+        let (mut replay, mut previous_epoch) = (self.begin_replay(producers), self.epoch_at(base - 1));
         let Log { dir, path, segments, epochs, config, is_state_incomplete, .. } = self;
         let segment = &mut segments[at];
         let files = segment.files(dir, path);
         let file = files.file(FileKind::Log)?;
         let end = u64::from(segment.size);
+        let mut batches = Batches::new(&files, &*file, 0..segment.size, bounds);
         segment.start_recovery(files)?;
         let holes = segment.holes().to_vec();
-        let mut batches =
-            Batches::new(files, &*file, 0, end).without(holes.iter().map(|hole| hole.bytes.clone()));
+        batches = batches.without(holes.iter().map(|hole| hole.bytes.clone()));
         let mut holes = holes.iter().peekable();
-        let mut invalid = None;
+        let (mut invalid, mut last_gap) = (None, None);
         loop {
-            let next = batches.next()?;
+            let next = batches.next_or_flaw()?;
             let reached = next.as_ref().map_or(u32::MAX, |(position, _)| *position);
             while let Some(hole) = holes.next_if(|hole| hole.bytes.start <= reached) {
                 segment.size = hole.bytes.end;
-                // The hole may have the marker that aborts an open transaction.
-                *is_state_incomplete |=
-                    !hole.offsets.is_empty() && producers.first_undecided_offset().is_some();
+                *is_state_incomplete |= replay.may_miss_marker(hole.offsets.clone());
             }
-            let Some((position, entry)) = next else { break };
-            let entry = match entry {
-                Ok(entry) => entry,
-                Err(error) => {
-                    invalid = Some(InvalidBatch { position, reason: error.to_string(), altered_until: None });
+            let (entry, next_epoch) = match next {
+                None => break,
+                Some((_, Found::Valid(entry, next_epoch))) => (entry, next_epoch),
+                Some((position, Found::Flawed(flaw, bytes))) => {
+                    let altered = bytes
+                        .filter(|it| matches!(flaw, Flaw::Invalid(_)) && !has_blank_sector(it, position));
+                    let altered_until = altered.map(|bytes| u64::from(position) + bytes.len() as u64);
+                    invalid = Some(InvalidBatch { position, reason: flaw.to_string(), altered_until });
                     break;
                 }
             };
-            if let Err(error) = entry.verify() {
-                let until = u64::from(position) + entry.bytes().len() as u64;
-                let altered_until = (!has_blank_sector(entry.bytes(), position)).then_some(until);
-                invalid = Some(InvalidBatch { position, reason: error.to_string(), altered_until });
-                break;
+            let (size, first) = (entry.bytes().len() as u32, base_offset(&entry));
+            segment.appended(
+                files,
+                config.index_interval_bytes,
+                size,
+                entry.last_offset(),
+                entry.max_timestamp(),
+            )?;
+            last_gap = Some(replay.end()).filter(|end| gaps::follows_gap(&entry, *end));
+            // A damaged epoch must not change the leader epochs, by which a reader then finds it.
+            let epoch =
+                Some(entry.leader_epoch()).filter(|epoch| !is_stray(previous_epoch, *epoch, next_epoch));
+            previous_epoch = epoch.or(previous_epoch);
+            // A batch below the log start offset precedes all epochs, and would replace them. They would stay lost,
+            // because the segments after a trusted one are not read.
+            if let Some(epoch) = epoch
+                && (is_last || !is_trusted || epochs.latest().is_none_or(|it| it.start_offset <= first))
+            {
+                epochs.found(epoch, first);
             }
-            let last_offset = entry.last_offset();
-            let base_offset = entry.as_batch().map_or(last_offset, |batch| batch.base_offset);
-            let size = entry.bytes().len() as u32;
-            let relative = last_offset.checked_sub(base).unwrap_or(i64::MAX);
-            let fits = relative <= i64::from(i32::MAX) && position + size <= MAX_SIZE;
-            if base_offset < producers.end_offset || last_offset < base_offset || !fits {
-                let reason = format!("batch at offset {base_offset}, expected {}", producers.end_offset);
-                invalid = Some(InvalidBatch { position, reason, altered_until: None });
-                break;
-            }
-            segment.appended(files, config.index_interval_bytes, size, last_offset, entry.max_timestamp())?;
-            if let Some(batch) = entry.as_batch() {
-                // A batch below the log start offset precedes all epochs, and would replace them. They would stay lost,
-                // because the segments after a trusted one are not read.
-                if is_last || !is_trusted || epochs.latest().is_none_or(|it| it.start_offset <= base_offset) {
-                    epochs.found(batch.partition_leader_epoch, base_offset);
-                }
-                let incoming = Incoming { batch: *batch, base_offset, max_timestamp: batch.max_timestamp };
-                replay(&mut producers, &mut epoch, &incoming, Some((files, segment)))?;
-            }
-            producers.end_offset = last_offset.saturating_add(1);
+            let mut pushed = Ok(());
+            replay.apply_in_epoch(&entry, epoch, |aborted| pushed = segment.aborted.push(files, &aborted));
+            pushed?;
         }
+        let valid_end = replay.end();
+        let mut producers = replay.finish(valid_end);
+        if !is_trusted && segment.size > 0 {
+            let is_expected =
+                config.compact || valid_end <= options.recovery_point || segment.damage.is_some();
+            self.unverified_gap = last_gap.filter(|_| !is_expected);
+        }
+        let segment = &self.segments[at];
         report.segments_checked += 1;
         report.bytes_checked += u64::from(segment.size);
         producers.end_offset = segment.damage.as_ref().map_or(producers.end_offset, |damage| damage.end);
@@ -326,123 +330,4 @@ impl Log {
         }
         Ok(producers)
     }
-
-    /// Returns the producer state at `offset`, from the latest snapshot at or before it and the batches that
-    /// follow.
-    pub(super) fn producers_at(&mut self, offset: Offset, now_ms: i64) -> Result<Producers, Error> {
-        self.producers_from_snapshot(offset, now_ms, &mut LoadReport::default())
-    }
-
-    pub(super) fn producers_from_snapshot(
-        &mut self,
-        offset: Offset,
-        now_ms: i64,
-        report: &mut LoadReport,
-    ) -> Result<Producers, Error> {
-        let mut producers = Producers::default();
-        let mut damaged = Vec::new();
-        for candidate in self.snapshots.iter().rev().copied().filter(|at| *at <= offset) {
-            let path = self.snapshot_path(candidate);
-            let bytes = read_file(&**self.dir.disk(), &path);
-            let bytes = bytes.map_err(|source| Error::io("read", &path, source))?.unwrap_or_default();
-            match snapshot::decode(&bytes) {
-                Ok(entries) => {
-                    producers.load(candidate, entries, now_ms, self.config.producer_id_expiration_ms);
-                    break;
-                }
-                Err(reason) => {
-                    damaged.push(candidate);
-                    report.repairs.push(Repair::RemovedSnapshot { file: path, reason });
-                }
-            }
-        }
-        self.remove_snapshots(|offset| damaged.contains(&offset))?;
-        self.is_state_incomplete |= self.has_hole_between(producers.end_offset, offset);
-        self.replay_until(&mut producers, offset)?;
-        Ok(producers)
-    }
-
-    /// Replays batches into `producers` up to `offset`.
-    fn replay_until(&self, producers: &mut Producers, offset: Offset) -> Result<(), Error> {
-        // Deleted batches count while their segment exists: one may end a transaction that is open in the snapshot.
-        let from = producers.end_offset.max(self.segments.first().map_or(self.start, |first| first.base));
-        producers.end_offset = from;
-        if from >= offset {
-            producers.end_offset = offset;
-            return Ok(());
-        }
-        let (first, mut epoch) = (self.segment_at(from), self.epoch_before(from));
-        for segment in self.segments[first..].iter().take_while(|segment| segment.base < offset) {
-            let files = segment.files(&self.dir, &self.path);
-            let position = match segment.damage {
-                None => segment.locate(files, producers.end_offset)?.map(|located| located.position),
-                Some(_) => Some(0),
-            };
-            let Some(position) = position else { continue };
-            let file = files.file(FileKind::Log)?;
-            let holes = segment.holes().iter().map(|hole| hole.bytes.clone());
-            let mut batches =
-                Batches::new(files, &*file, position.into(), segment.size.into()).without(holes);
-            while let Some((position, entry)) = batches.next()? {
-                let entry =
-                    entry
-                        .and_then(|entry| {
-                            if self.inventory.is_kept { entry.verify().map(|()| entry) } else { Ok(entry) }
-                        })
-                        .map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
-                if entry.last_offset() >= offset {
-                    break;
-                }
-                if entry.last_offset() < from {
-                    continue;
-                }
-                if let Some(batch) = entry.as_batch() {
-                    let (base_offset, max_timestamp) = (batch.base_offset, batch.max_timestamp);
-                    replay(
-                        producers,
-                        &mut epoch,
-                        &Incoming { batch: *batch, base_offset, max_timestamp },
-                        None,
-                    )?;
-                }
-                producers.end_offset = entry.last_offset().saturating_add(1);
-            }
-        }
-        producers.end_offset = offset;
-        Ok(())
-    }
-}
-
-/// Applies a stored batch to the producer state, and to the transaction index if its segment is being
-/// recovered. `epoch` is the leader epoch of the previous batch, and becomes this one's.
-fn replay(
-    producers: &mut Producers,
-    epoch: &mut Option<LeaderEpoch>,
-    incoming: &Incoming<'_>,
-    mut recovered: Option<(SegmentFiles<'_>, &mut Segment)>,
-) -> Result<(), Error> {
-    let next = incoming.batch.partition_leader_epoch;
-    if is_jump(epoch.replace(next), next) {
-        producers.forget_before(incoming.base_offset, true);
-    }
-    if !incoming.batch.has_producer_id() {
-        return Ok(());
-    }
-    let checked =
-        producers.check(Origin::Replication, Transaction::default(), std::slice::from_ref(incoming));
-    let Ok(Checked::New(update)) = checked else {
-        unreachable!("LOG-23: a replayed batch is never rejected or a duplicate");
-    };
-    for (completed, last_stable_offset) in producers.apply(update).aborted {
-        if let Some((files, segment)) = &mut recovered {
-            let aborted = AbortedTxn {
-                producer_id: completed.producer_id,
-                first_offset: completed.first_offset,
-                last_offset: completed.last_offset,
-                last_stable_offset,
-            };
-            segment.aborted.push(*files, &aborted)?;
-        }
-    }
-    Ok(())
 }

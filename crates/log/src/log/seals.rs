@@ -99,17 +99,12 @@ impl Log {
         self.dir.sync_dir(&self.path)
     }
 
-    /// Returns whether the segment at index `at` has that record.
-    pub(super) fn is_being_rebuilt(&self, at: usize) -> bool {
-        self.seals.contains(&Seal { base: self.segments[at].base, kind: Kind::Rebuilding })
-    }
-
     /// Removes that record once the indexes are synced. If a full disk has left entries in memory, the next start rebuilds them.
     /// Indexes from an [incomplete state](Log::is_state_incomplete) keep it too.
     pub(super) fn end_rebuild(&mut self, at: usize) -> Result<(), Error> {
         let segment = &self.segments[at];
         let seal = Seal { base: segment.base, kind: Kind::Rebuilding };
-        if self.seals.contains(&seal) && !segment.has_unwritten_entries() && !self.is_state_incomplete {
+        if self.seals.contains(&seal) && !segment.has_unwritten_entries() && !segment.is_index_partial {
             match self.dir.remove_file(&self.path.join(seal.file_name())) {
                 Err(error) if error.is_transient() => return Ok(()),
                 removed => removed?,

@@ -17,6 +17,7 @@ mod retention;
 mod tiered;
 mod transactions;
 mod truncation;
+mod verify;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -244,7 +245,7 @@ fn reads_respect_their_bounds() {
     let size = batch(2, NOW).len();
     let read = |offset, max, min_one, up_to| log.read(offset, max, min_one, up_to).unwrap();
     assert_eq!(read(0, 3 * size, false, ReadUpTo::LogEnd).slice.len(), 3 * size);
-    assert_eq!(read(0, 3 * size + 1, false, ReadUpTo::LogEnd).slice.len(), 3 * size + 1, "a partial batch");
+    assert_eq!(read(0, 3 * size + 1, false, ReadUpTo::LogEnd).slice.len(), 3 * size, "no partial batch");
     assert!(read(0, 10, false, ReadUpTo::LogEnd).first_incomplete);
     assert_eq!(read(0, 10, true, ReadUpTo::LogEnd).slice.len(), size);
     assert_eq!(
@@ -276,7 +277,7 @@ fn a_slice_outlives_its_segment() {
     assert_eq!(bench.names().iter().filter(|name| name.ends_with(".log")).count(), 1);
     assert_eq!(slice.to_vec().unwrap(), before);
     assert!(slice.read_at(before.len(), &mut [0]).is_err());
-    assert_eq!(slice.truncated(10).to_vec().unwrap(), before[..10]);
+    assert_eq!(slice.truncated(10).to_vec().unwrap(), [], "only whole batches");
     slice.advance(10);
     assert_eq!(slice.to_vec().unwrap(), before[10..]);
     slice.advance(usize::MAX);

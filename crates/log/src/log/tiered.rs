@@ -11,7 +11,7 @@ use ottla_records::{Entry, mutant};
 
 use super::identity::unless_corrupt;
 use super::seals::Seal;
-use super::{Log, OpenOptions, ReadUpTo, leftovers, snapshot_path};
+use super::{CheckedSegment, Log, OpenOptions, ReadUpTo, leftovers, snapshot_path};
 use crate::dir::{LogDir, PartitionDir, decode_pairs, encode_pairs};
 use crate::epochs::Epochs;
 use crate::error::Error;
@@ -39,7 +39,8 @@ impl LogPrefix {
     }
 }
 
-/// The files of a rolled segment, which can be read without the log's lock (Kafka: `LogSegmentData`).
+/// The files of a rolled segment, which can be read without the log's lock (Kafka: `LogSegmentData`). Reading them verifies
+/// nothing, so [check](Log::begin_check) the segment before and after.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ExportedSegment {
@@ -55,6 +56,8 @@ pub struct ExportedSegment {
     pub max_timestamp: TimestampMs,
     /// The log's state at the next segment's base offset.
     pub prefix: LogPrefix,
+    /// Identifies these files for [`Log::is_still_checked`].
+    pub identity: CheckedSegment,
 }
 
 /// Reads a producer snapshot, unless it is missing or damaged.
@@ -220,11 +223,8 @@ impl Log {
 
     /// Reads the leader epoch of the first batch that ends after `offset`. The old message formats have none.
     fn stored_epoch(&self, offset: Offset) -> Result<Option<LeaderEpoch>, Error> {
-        let slice = self.read(offset, 1, true, ReadUpTo::LogEnd)?.slice;
-        let bytes = slice.to_vec().map_err(|source| Error::io("read", &self.path, source))?;
-        let epoch =
-            Entry::parse(&bytes).ok().and_then(|entry| Some(entry.as_batch()?.partition_leader_epoch));
-        Ok(epoch.filter(|epoch| *epoch >= 0))
+        let bytes = self.begin_read(offset, 1, true, ReadUpTo::LogEnd)?.slice.to_vec()?;
+        Ok(Entry::parse(&bytes).ok().map(|entry| entry.leader_epoch()).filter(|epoch| *epoch >= 0))
     }
 
     /// Returns the files of the rolled segment at `base`, or `None` if there is no such segment.
@@ -234,7 +234,8 @@ impl Log {
         let Some(next) = self.segments.get(at + 1).filter(|_| self.segments[at].base == base) else {
             return Ok(None);
         };
-        if self.is_state_incomplete || self.segments[at].damage.is_some() {
+        if self.is_state_incomplete || self.segments[at].damage.is_some() || self.segments[at].doubt.is_some()
+        {
             return Err(Error::corrupt(
                 &self.path,
                 0,
@@ -242,19 +243,12 @@ impl Log {
             ));
         }
         let prefix = self.prefix(next.base, now_ms)?;
+        let identity = self.begin_check(base).result().clone();
         let Log { dir, path, segments, .. } = self;
         let segment = &mut segments[at];
         let files = segment.files(dir, path);
         segment.write_indexes(files)?;
-        let slice = |kind: FileKind, len: u32| {
-            Ok::<Slice, Error>(Slice::new(
-                files.key + kind as u64,
-                files.file(kind)?,
-                dir.windows().clone(),
-                0,
-                len,
-            ))
-        };
+        let slice = |kind: FileKind, len: u32| Slice::of_file(files, kind, len);
         let index = |kind: FileKind| {
             let len = files.len(kind)?.unwrap_or(0);
             slice(kind, u32::try_from(len).map_err(|_| files.corrupt(kind, len, "larger than 4 GiB"))?)
@@ -269,6 +263,7 @@ impl Log {
             // A damaged time index must not make the remote segment expire early.
             max_timestamp: segment.age_timestamp(files)?.max(segment.sampled_timestamp(files)?.unwrap_or(-1)),
             prefix,
+            identity,
         }))
     }
 

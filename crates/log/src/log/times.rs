@@ -32,19 +32,12 @@ impl Log {
     ) -> Result<Option<TimestampOffset>, Error> {
         let from = self.start;
         for at in 0..self.segments.len() {
-            let Log { dir, path, segments, inventory, .. } = self;
-            let segment = &mut segments[at];
-            let files = segment.files(dir, path);
-            if inventory.is_kept {
-                segment.check_time_index(files)?;
-            }
-            if segment.age_timestamp(files)? < timestamp {
+            self.check_times(at)?;
+            let segment = &mut self.segments[at];
+            if segment.age_timestamp(segment.files(&self.dir, &self.path))? < timestamp {
                 continue;
             }
-            let position = segment.floor_of_time(files, timestamp, from)?;
-            let found = self.find_record(at, position, decompressor, |record| {
-                record.timestamp >= timestamp && record.offset >= from
-            })?;
+            let found = self.find_record(at, timestamp, from, decompressor)?;
             // The matching records of this segment may all be below the log start offset.
             if let Some(found) = found {
                 // The first record after a hole may not be the first that matches.
@@ -67,54 +60,62 @@ impl Log {
         &mut self,
         decompressor: &mut Decompressor,
     ) -> Result<Option<TimestampOffset>, Error> {
-        let mut latest: Option<(TimestampMs, Offset, usize)> = None;
-        let Log { dir, path, segments, inventory, .. } = self;
-        for (at, segment) in segments.iter_mut().enumerate() {
-            if inventory.is_kept {
-                segment.check_time_index(segment.files(dir, path))?;
-            }
-            let (timestamp, offset) = segment.max_timestamp(segment.files(dir, path))?;
-            if timestamp >= 0 && latest.is_none_or(|(known, _, _)| timestamp > known) {
-                latest = Some((timestamp, offset, at));
+        let mut latest: Option<(TimestampMs, usize)> = None;
+        for at in 0..self.segments.len() {
+            self.check_times(at)?;
+            let segment = &mut self.segments[at];
+            let (timestamp, _) = segment.max_timestamp(segment.files(&self.dir, &self.path))?;
+            if timestamp >= 0 && latest.is_none_or(|(known, _)| timestamp > known) {
+                latest = Some((timestamp, at));
             }
         }
-        let Some((timestamp, offset, at)) = latest else { return Ok(None) };
-        let segment = &self.segments[at];
-        let position = segment.floor(segment.files(&self.dir, &self.path), offset)?;
-        self.find_record(at, position, decompressor, |record| record.timestamp == timestamp)
+        let Some((timestamp, at)) = latest else { return Ok(None) };
+        self.find_record(at, timestamp, Offset::MIN, decompressor)
     }
 
-    /// Returns the first record that satisfies `wanted`, scanning a segment from `position`.
+    /// Fails unless the largest timestamp of the segment at index `at` can be trusted.
+    fn check_times(&mut self, at: usize) -> Result<(), Error> {
+        let segment = &mut self.segments[at];
+        let files = segment.files(&self.dir, &self.path);
+        if segment.doubt.is_some() && segment.damage.is_some() {
+            return Err(Error::corrupt(&files.path_of(FileKind::TimeIndex), 0, "it is being rebuilt"));
+        }
+        segment.check_time_index(files)
+    }
+
+    /// Returns the first record of the segment at index `at` that is at or after both `timestamp` and offset `from`.
     fn find_record(
         &self,
-        segment: usize,
-        position: u32,
+        at: usize,
+        timestamp: TimestampMs,
+        from: Offset,
         decompressor: &mut Decompressor,
-        mut wanted: impl FnMut(&TimestampOffset) -> bool,
     ) -> Result<Option<TimestampOffset>, Error> {
-        let segment = &self.segments[segment];
+        let (segment, bounds) = (&self.segments[at], self.bounds(at));
         let files = segment.files(&self.dir, &self.path);
+        let mut offset = segment.floor_of_time(files, bounds, timestamp)?.max(from);
         let file = files.file(FileKind::Log)?;
-        let mut batches = Batches::new(files, &*file, position.into(), segment.size.into());
+        // A hole is passed here. The caller refuses the record that follows it.
+        for hole in segment.holes() {
+            if hole.offsets.contains(&offset) {
+                offset = hole.offsets.end;
+            }
+        }
+        let Some(first) = segment.locate(files, bounds, offset)? else { return Ok(None) };
+        let holes = segment.holes().iter().map(|hole| hole.bytes.clone());
+        let mut batches = Batches::new(&files, &*file, first.position..segment.size, bounds)
+            .after(first.previous)
+            .without(holes.filter(|hole| hole.start > first.position));
+        let is_wanted = |at: TimestampMs, offset: Offset| at >= timestamp && offset >= from;
         while let Some((position, entry)) = batches.next()? {
-            let corrupt = |error: ottla_records::EntryError| {
-                files.corrupt(FileKind::Log, position.into(), error.to_string())
-            };
-            let entry = entry.map_err(corrupt)?;
-            let leader_epoch = Some(entry.leader_epoch()).filter(|epoch| *epoch != NO_LEADER_EPOCH);
-            // Test the batch header first, to skip batches in which no record can match.
-            let last = TimestampOffset {
-                timestamp: entry.max_timestamp(),
-                offset: entry.last_offset(),
-                leader_epoch,
-            };
-            if !wanted(&last) {
+            if !is_wanted(entry.max_timestamp(), entry.last_offset()) {
                 continue;
             }
-            let found = entry.find_record(decompressor, HELD_BYTES, |timestamp, offset| {
-                wanted(&TimestampOffset { timestamp, offset, leader_epoch })
-            });
-            if let Some((timestamp, offset)) = found.map_err(corrupt)? {
+            let found = entry.find_record(decompressor, HELD_BYTES, is_wanted).map_err(|error| {
+                Error::corrupt(&files.path_of(FileKind::Log), position.into(), error.to_string())
+            })?;
+            if let Some((timestamp, offset)) = found {
+                let leader_epoch = Some(entry.leader_epoch()).filter(|epoch| *epoch != NO_LEADER_EPOCH);
                 return Ok(Some(TimestampOffset { timestamp, offset, leader_epoch }));
             }
         }

@@ -6,6 +6,7 @@ use ottla_records::mutant;
 use super::Log;
 use crate::dir::RemovalReason;
 use crate::error::Error;
+use crate::verify::Bounds;
 
 impl Log {
     /// Removes the records at and after `offset`. Returns whether any were removed.
@@ -56,6 +57,7 @@ impl Log {
     fn remove_from(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         self.truncations += 1;
         self.recent.clear();
+        self.examined_state = None;
         let base = match self.segments[self.segment_at(offset)].damage.is_some() {
             true => self.cut_damaged_segment(offset, now_ms)?,
             false => match self.cut_segment(offset, now_ms) {
@@ -66,6 +68,7 @@ impl Log {
             },
         };
         self.end = offset;
+        self.last_gap_end = self.last_gap_end.min(offset);
         self.start = self.start.min(offset);
         // The next flush must sync the truncation even if later appends go to another segment. Otherwise a
         // power loss could restore records that overlap them.
@@ -92,7 +95,7 @@ impl Log {
     /// Removes the batches from `offset` on from the files. Returns the base offset of the segment that was cut.
     fn cut_segment(&mut self, offset: Offset, now_ms: i64) -> Result<Offset, Error> {
         let keep = self.segment_at(offset) + 1;
-        let base = self.segments[keep - 1].base;
+        let (base, end) = (self.segments[keep - 1].base, self.end_of_segment(keep - 1));
         self.unlist(|listing| listing.base == base)?;
         let to_delete = self.segments.split_off(keep);
         if !to_delete.is_empty() {
@@ -100,11 +103,12 @@ impl Log {
             // Make the deletion durable, so that the segments cannot reappear after newly appended records.
             self.dir.with_descriptors(|| self.dir.sync_dir(&self.path))?;
         }
-        let Log { dir, path, segments, .. } = self;
+        let Log { dir, path, segments, epochs, .. } = self;
+        let bounds = Bounds { base, end, epochs: Some(epochs.entries()) };
         let active = segments.last_mut().expect("LOG-21: one segment at least was kept");
         let files = active.files(dir, path);
         let stored_end = dir.with_descriptors(|| {
-            active.truncate_to(files, offset, now_ms).and_then(|_| active.next_offset(files))
+            active.truncate_to(files, bounds, offset, now_ms).and_then(|_| active.next_offset(files))
         })?;
         self.truncated_in_gap = Some((offset, stored_end)).filter(|_| stored_end < offset);
         Ok(active.base)
@@ -116,6 +120,7 @@ impl Log {
         self.dir.check()?;
         self.truncations += 1;
         self.recent.clear();
+        self.examined_state = None;
         let to_delete = std::mem::take(&mut self.segments);
         self.epochs.restart_at(offset);
         self.truncated_in_gap = None;
@@ -150,6 +155,7 @@ impl Log {
         }
         self.producers.clear(offset);
         self.is_state_incomplete = false;
+        self.last_gap_end = offset;
         self.start = offset;
         self.end = offset;
         self.high_watermark = offset;

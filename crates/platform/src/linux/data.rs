@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
 use std::sync::LazyLock;
 
-use rustix::fs::Advice;
+use rustix::fs::{Advice, OFlags};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 use rustix::net::SendFlags;
 
@@ -25,22 +25,47 @@ pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<
     }
 }
 
-/// Reads at `position` until `buffer` is full or the file ends, and leaves only those pages in the page cache that were there
-/// before. Turns read-ahead off for this descriptor.
-pub fn read_without_caching(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-    let _ = rustix::fs::fadvise(file, 0, None, Advice::Random);
-    let cached = match read_cached(file, buffer, position) {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
-        // Without a way to tell, dropping the pages could evict those of a consumer.
-        Err(_) => return crate::portable::read_without_caching(file, buffer, position),
-        Ok(cached) => cached,
+/// Reads from the disk at `position` until `buffer` is full or the file ends (`O_DIRECT`). The page cache is neither used nor
+/// changed, but its dirty pages in that range are written first. This changes the descriptor, so it must not be shared.
+///
+/// A file system without direct I/O gets a normal read.
+pub fn read_from_disk(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    /// A multiple of the logical block size of common disks.
+    const ALIGNMENT: usize = 4096;
+    let skipped = (position % ALIGNMENT as u64) as usize;
+    let len = (skipped + buffer.len()).next_multiple_of(ALIGNMENT);
+    let mut space = vec![0; len + ALIGNMENT];
+    let padding = space.as_ptr().align_offset(ALIGNMENT);
+    let blocks = &mut space[padding..][..len];
+    let mut read_blocks = || {
+        rustix::fs::fcntl_setfl(file, OFlags::DIRECT)?;
+        let mut filled = 0;
+        // Only the end of the file gives a part of a block.
+        while filled < len && filled.is_multiple_of(ALIGNMENT) {
+            let at = position - skipped as u64 + filled as u64;
+            match retry_on_intr(|| rustix::io::pread(file, &mut blocks[filled..], at))? {
+                0 => break,
+                read => filled += read,
+            }
+        }
+        Ok(filled)
     };
-    let rest = position + cached as u64;
-    let loaded = crate::portable::read_without_caching(file, &mut buffer[cached..], rest)?;
-    if let Some(len) = std::num::NonZeroU64::new(loaded as u64) {
-        let _ = rustix::fs::fadvise(file, rest, Some(len), Advice::DontNeed);
+    match read_blocks() {
+        Err(Errno::INVAL) => {
+            rustix::fs::fcntl_setfl(file, OFlags::empty())?;
+            crate::portable::read_from_disk(file, buffer, position)
+        }
+        filled => {
+            let count = filled?.saturating_sub(skipped).min(buffer.len());
+            buffer[..count].copy_from_slice(&blocks[skipped..][..count]);
+            Ok(count)
+        }
     }
-    Ok(cached + loaded)
+}
+
+/// Drops the file's clean pages from the page cache. This is only a hint, so errors are ignored.
+pub fn drop_cached(file: &File) {
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
 }
 
 /// Loads a range of a file that is read sequentially into the page cache, without copying it. Waits for the disk, and

@@ -17,8 +17,8 @@ pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Reads at `position` until `buffer` is full or the file ends. POSIX cannot keep the pages out of the page cache.
-pub fn read_without_caching(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+/// Reads at `position` until `buffer` is full or the file ends. POSIX cannot read past the page cache.
+pub fn read_from_disk(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
         match retry_on_intr(|| rustix::io::pread(file, &mut buffer[filled..], position + filled as u64))? {
@@ -27,6 +27,11 @@ pub fn read_without_caching(file: &File, buffer: &mut [u8], position: u64) -> io
         }
     }
     Ok(filled)
+}
+
+/// Does nothing: the system decides what stays in the page cache.
+pub fn drop_cached(file: &File) {
+    let _ = file;
 }
 
 /// Reads up to `len` bytes of a file and sends them to a non-blocking socket. Returns the number of bytes sent, which

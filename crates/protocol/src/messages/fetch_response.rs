@@ -323,6 +323,8 @@ pub struct PartitionData {
     pub preferred_read_replica: i32,
     /// `Records`.
     pub records: Option<Records>,
+    /// `HasGaps`: versions 12+, tag 10000.
+    pub has_gaps: bool,
 }
 
 impl Default for PartitionData {
@@ -339,6 +341,7 @@ impl Default for PartitionData {
             aborted_transactions: Some(Vec::new()),
             preferred_read_replica: -1,
             records: Some(Records::default()),
+            has_gaps: false,
         }
     }
 }
@@ -392,6 +395,9 @@ impl PartitionData {
             if !(self.snapshot_id == SnapshotId::default()) {
                 tags += 1;
             }
+            if !(!self.has_gaps) {
+                tags += 1;
+            }
             w.uvarint(tags);
             if !(self.diverging_epoch == EpochEndOffset::default()) {
                 w.tagged(0, |w| {
@@ -408,6 +414,12 @@ impl PartitionData {
             if !(self.snapshot_id == SnapshotId::default()) {
                 w.tagged(2, |w| {
                     self.snapshot_id.write_fields(w)?;
+                    Ok(())
+                })?;
+            }
+            if !(!self.has_gaps) {
+                w.tagged(10000, |w| {
+                    w.bool(self.has_gaps);
                     Ok(())
                 })?;
             }
@@ -429,6 +441,7 @@ impl PartitionData {
         let aborted_transactions = r.nullable_vec()?;
         let preferred_read_replica = if v >= 11 { r.i32()? } else { -1 };
         let records = r.nullable_bytes()?.map(Records::Bytes);
+        let mut has_gaps = false;
         if r.flexible() {
             for _ in 0..r.uvarint()? {
                 let (tag, end) = r.tag()?;
@@ -443,6 +456,10 @@ impl PartitionData {
                     }
                     2 => {
                         snapshot_id = SnapshotId::read_fields(r)?;
+                        r.end_tag(tag, end)?;
+                    }
+                    10000 => {
+                        has_gaps = r.bool()?;
                         r.end_tag(tag, end)?;
                     }
                     _ => r.skip_to(end),
@@ -461,6 +478,7 @@ impl PartitionData {
             aborted_transactions,
             preferred_read_replica,
             records,
+            has_gaps,
         })
     }
 }

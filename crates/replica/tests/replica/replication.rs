@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_config::TopicConfig;
 use ottla_protocol::ErrorCode;
-use ottla_replica::{FollowerRequest, OffsetSpec, Reader, Requester};
+use ottla_replica::{Fetched, FollowerRequest, OffsetSpec, Reader, Requester};
 use ottla_replication::follower::Fetch;
 use ottla_replication::leader::{AlterPartitionResult, Recovery};
 
@@ -186,4 +186,22 @@ fn a_response_from_before_a_leader_change_is_ignored() {
     let late = ottla_replica::Fetched { records: &records, ..Default::default() };
     assert_eq!(three.replica.fetched(&requested, Ok(late), &three.node), 0);
     assert_eq!(three.end(), 0);
+}
+
+#[test]
+fn a_follower_accepts_a_jump_only_if_the_leader_vouches_for_it() {
+    let [mut one, mut two, _] = led_by_one(&[1, 2]);
+    one.append(1, "a");
+    let mut moved = one.bytes();
+    moved[6] ^= 2;
+    let mut fetch = |has_gaps| {
+        two.node.now_ms.set(two.node.now_ms.get() + 10_000);
+        let FollowerRequest::Fetch(request) = two.replica.next_request(&two.node) else { panic!("no fetch") };
+        let fetched =
+            Fetched { diverging: None, records: &moved, has_gaps, high_watermark: 1_000, log_start: 0 };
+        two.replica.fetched(&request, Ok(fetched), &two.node);
+        (two.end(), two.replica.refused_jump().map(|jump| jump.0.clone()))
+    };
+    assert_eq!(fetch(false), (0, Some(0..512)));
+    assert_eq!(fetch(true), (513, None));
 }

@@ -185,6 +185,7 @@ impl Member {
         let fetched = Fetched {
             diverging: read.diverging,
             records: &records,
+            has_gaps: ottla_records::gaps::first_gap(&records, requested.offset).is_some(),
             high_watermark: read.high_watermark,
             log_start: read.log_start_offset,
         };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ottla_config::topic::Cleanup;
 use ottla_config::{TopicConfig, TopicRules};
-use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, VerificationGuard};
+use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, Slice, VerificationGuard};
 use ottla_metadata::image::Partition as Registered;
 use ottla_protocol::ErrorCode;
 use ottla_replica::{
@@ -234,7 +234,7 @@ impl Partition {
 
     /// Returns whether the log has no damage, found or not.
     pub fn is_sound(&self) -> bool {
-        self.original.is_none() && !self.replica.is_damaged()
+        self.original.is_none() && !self.replica.needs_repair()
     }
 
     pub fn log(&self) -> &Log {
@@ -398,23 +398,40 @@ impl Partition {
     ) -> Result<(Fetched, bool), ErrorCode> {
         let reader = Reader::Replica { id, broker_epoch, counts };
         let read = self.replica.fetch(fetch, max_bytes, true, reader, around)?;
-        let records = read.slice.map_or(Ok(Vec::new()), |slice| slice.to_vec());
-        let records = records.map_err(|_| ErrorCode::KafkaStorageError)?;
+        let (records, has_gaps) = self.send(read.slice, fetch.offset)?;
         let (high_watermark, log_start) = (read.high_watermark, read.log_start_offset);
         let waits = read.diverging.is_none() && records.is_empty() && !read.owes_watermark;
         if !waits {
             self.replica.watermark_sent(id, high_watermark);
         }
-        Ok((Fetched { diverging: read.diverging, records, high_watermark, log_start }, waits))
+        Ok((Fetched { diverging: read.diverging, records, high_watermark, log_start, has_gaps }, waits))
+    }
+
+    /// Verifies the batches of a read from `offset`, and then takes them from their file as `sendfile` does. Also returns whether
+    /// they have gaps.
+    fn send(&self, slice: Option<Slice>, offset: i64) -> Result<(Vec<u8>, bool), ErrorCode> {
+        let mut slice = slice.unwrap_or_else(Slice::empty);
+        slice.verify().map_err(|_| ErrorCode::KafkaStorageError)?;
+        let mut bytes = vec![0; slice.len()];
+        slice.read_at(0, &mut bytes).map_err(|_| ErrorCode::KafkaStorageError)?;
+        let damaged = self.original.as_ref().and_then(|original| original.first_damaged(&bytes));
+        hold!(
+            82,
+            damaged.is_none(),
+            "{:?} sends a damaged batch at byte {damaged:?} of a read from {offset}",
+            self.key
+        );
+        Ok((bytes, slice.has_gaps(offset)))
     }
 
     /// Serves the repair of another replica.
     pub fn serve_repair(&self, fetch: &Fetch, max_bytes: usize) -> Result<Fetched, ErrorCode> {
         let read = self.replica.read_for_repair(fetch, max_bytes)?;
-        let records = read.slice.map_or(Ok(Vec::new()), |slice| slice.to_vec());
+        let (records, has_gaps) = self.send(read.slice, fetch.offset)?;
         Ok(Fetched {
             diverging: read.diverging,
-            records: records.map_err(|_| ErrorCode::KafkaStorageError)?,
+            records,
+            has_gaps,
             high_watermark: read.high_watermark,
             log_start: read.log_start_offset,
         })
@@ -431,9 +448,8 @@ impl Partition {
         let fetch = Fetch { leader_epoch, offset, last_epoch: None, log_start: -1, high_watermark: -1 };
         let reader = Reader::Client { committed: true, from_followers: false };
         let read = self.replica.fetch(&fetch, max_bytes, true, reader, around)?;
-        let bytes = read.slice.map_or(Ok(Vec::new()), |slice| slice.to_vec());
         Ok(Read {
-            bytes: bytes.map_err(|_| ErrorCode::KafkaStorageError)?,
+            bytes: self.send(read.slice, offset)?.0,
             aborted: read.aborted,
             epoch: self.replica.leader_epoch(),
             knows_replicated_ends: read.high_watermark >= self.opened_end,

@@ -1,4 +1,4 @@
-//! A consumer with `isolation.level=read_committed` that reads the workers' output from the beginning.
+//! A consumer with `isolation.level=read_committed` that reads the workers' output from the beginning. It checks no CRCs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub fn visible(
     mut see: impl FnMut(&Record<'_>),
 ) -> i64 {
     let (mut next, mut decompressor, mut hidden) = (from, Decompressor::new(), BTreeSet::new());
-    for batch in BatchIter::verified(bytes) {
+    for batch in BatchIter::new(bytes) {
         let Ok(batch) = batch else { break };
         let header = *batch.header();
         aborted.retain(|(producer, first)| {

@@ -1,6 +1,6 @@
 //! A broker's search for damage, and its repairs. They run in steps as in the broker, so that any event can occur between two.
 
-use ottla_log::{Error, PartitionDir};
+use ottla_log::{Error, PartitionDir, SegmentCheck};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{RepairStep, Repairing};
 
@@ -12,7 +12,7 @@ use super::rules::hold;
 use super::world::World;
 
 /// The most steps of a repair in one tick.
-const STEPS: usize = 4;
+const STEPS: usize = 6;
 
 /// The repair of one replica.
 #[derive(Debug, Default)]
@@ -29,14 +29,15 @@ impl World {
         let Some(process) = &self.nodes[node].process else { return };
         let mut suspects = std::mem::take(&mut *process.suspects.lock());
         suspects.dedup();
-        // A check of a whole segment may flush the log.
+        // A repair flushes the log.
         if !self.plan.has_damaged_files() || self.is_fsync_stalled(node) {
             return;
         }
-        let mut checks: Vec<(Key, i64, Option<u32>)> = Vec::new();
+        let mut checks: Vec<(Key, SegmentCheck)> = Vec::new();
         for it in suspects {
-            let topic = self.rules.topic(&it.partition.topic);
-            checks.extend(topic.map(|id| ((id, it.partition.partition), it.offset, it.bytes)));
+            let key = self.rules.topic(&it.partition.topic).map(|id| (id, it.partition.partition));
+            let partition = key.and_then(|key| process.partitions.get(&key));
+            checks.extend(key.zip(partition.and_then(|partition| partition.log().begin_check_of(&it))));
         }
         let keys: Vec<Key> = process.partitions.keys().copied().collect();
         for partition in process.partitions.values() {
@@ -45,28 +46,23 @@ impl World {
             if self.random.chance(if is_awaited { 1_000 } else { 30 }) {
                 let log = partition.log();
                 let base = log.segments().nth(self.random.index(log.segments().len()));
-                checks.extend(base.map(|(base, _)| (partition.key, base, None)));
+                checks.extend(base.map(|(base, _)| (partition.key, log.begin_check(base))));
             }
         }
-        checks.into_iter().for_each(|(key, offset, bytes)| self.check_segment(node, key, offset, bytes));
+        checks.into_iter().for_each(|(key, check)| self.check_segment(node, key, check));
         keys.into_iter().for_each(|key| self.go_on_repairing(node, key));
         self.note_repaired_segment(node);
     }
 
-    fn check_segment(&mut self, node: usize, key: Key, offset: i64, bytes: Option<u32>) {
+    fn check_segment(&mut self, node: usize, key: Key, mut check: SegmentCheck) {
         let Some(partition) = self.nodes[node].partition(key) else { return };
-        let mut check = partition.log().begin_check(offset, bytes);
         while check.step().is_ok_and(|has_more| has_more) {}
         let checked = check.result();
         let Some(problem) = checked.problem.as_ref().filter(|_| !checked.was_damaged) else { return };
         let is_explained = !partition.is_sound() || self.plan.faults.contains(&FaultKind::LostStateFile);
         hold!(81, is_explained, "node {} finds damage that no fault has caused: {problem}", node + 1);
         self.note(format_args!("{} finds damage: {problem}", node + 1));
-        let examined =
-            self.with(node, key, |partition, host| partition.replica.segment_checked(checked, host));
-        if let Some(Err(error)) = examined {
-            self.failed(node, &error.to_string());
-        }
+        self.with(node, key, |partition, _| partition.replica.segment_checked(checked));
     }
 
     fn go_on_repairing(&mut self, node: usize, key: Key) {
@@ -78,7 +74,7 @@ impl World {
                 return;
             };
             let (replicas, repair) = (registered.replicas.to_vec(), &partition.repair);
-            if (repair.running.is_none() && !partition.replica.is_damaged()) || repair.rests_until > now {
+            if (repair.running.is_none() && !partition.replica.needs_repair()) || repair.rests_until > now {
                 return;
             }
             match repair.in_flight {

@@ -182,12 +182,13 @@ pub struct Fetched {
     pub records: Vec<u8>,
     pub high_watermark: i64,
     pub log_start: i64,
+    pub has_gaps: bool,
 }
 
 impl Fetched {
     pub fn borrowed(&self) -> ottla_replica::Fetched<'_> {
-        let Fetched { diverging, ref records, high_watermark, log_start } = *self;
-        ottla_replica::Fetched { diverging, records, high_watermark, log_start }
+        let Fetched { diverging, ref records, high_watermark, log_start, has_gaps } = *self;
+        ottla_replica::Fetched { diverging, records, high_watermark, log_start, has_gaps }
     }
 }
 

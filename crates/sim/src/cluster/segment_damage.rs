@@ -1,4 +1,5 @@
-//! The fault that damages a segment, at any place and whether its broker runs or not.
+//! The fault that damages a segment, at any place and whether its broker runs or not. It may change just one bit: in any field of a
+//! batch's header, or in an index.
 //!
 //! It stays within the guarantee: one replica is damaged at a time, another has every committed record, and no other storage fault
 //! hits the other brokers until the repair has ended. So the operator never has to act.
@@ -10,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ottla_log::fs::{Disk, DiskFile, OpenMode, SimDisk};
-use ottla_records::BatchIter;
+use ottla_records::{Batch, BatchHeader, BatchIter};
 
 use super::damage::try_read;
 use super::node::DIRECTORY;
@@ -26,7 +27,22 @@ pub struct Original {
     pub bytes: Vec<u8>,
     /// The file, to which a running broker appends even after its removal.
     pub file: Arc<dyn DiskFile>,
+    /// The header of a batch after the fault, if its CRC still matches.
+    pub changed_header: Option<BatchHeader>,
 }
+
+impl Original {
+    /// Returns the position of the first of these batches that is invalid, or has the header that the fault has made.
+    pub fn first_damaged(&self, batches: &[u8]) -> Option<usize> {
+        let is_whole = |batch: &Batch<'_>| Some(batch.header()) != self.changed_header.as_ref();
+        let whole = BatchIter::verified(batches).map_while(Result::ok).take_while(is_whole);
+        Some(whole.map(|batch| batch.bytes().len()).sum()).filter(|end| *end < batches.len())
+    }
+}
+
+/// The bytes of each field of a batch's header.
+const HEADER_FIELDS: [Range<usize>; 13] =
+    [0..8, 8..12, 12..16, 16..17, 17..21, 21..23, 23..27, 27..35, 35..43, 43..51, 51..53, 53..57, 57..61];
 
 /// The position of overwritten bytes, and their new content.
 type Overwritten = (usize, Vec<u8>);
@@ -58,8 +74,22 @@ impl SegmentDamage {
                     == bytes.len()
                 && overwritten.is_none_or(|(at, new)| bytes.get(*at..at + new.len()) != Some(new))
         };
-        !partition.replica.is_damaged() && partition.log().segments().all(is_valid)
+        // A wrong entry of an index may be one that no lookup is misled by.
+        let passes_check = |(base, _): (i64, u32)| {
+            let mut check = partition.log().begin_check(base);
+            while check.step().is_ok_and(|has_more| has_more) {}
+            check.result().problem.is_none()
+        };
+        let mut segments = partition.log().segments();
+        !partition.replica.needs_repair()
+            && segments.all(|segment| is_valid(segment) && passes_check(segment))
     }
+}
+
+fn overwrite(disk: &SimDisk, path: &Path, position: usize, byte: u8) -> std::io::Result<()> {
+    let file = disk.open(path, OpenMode::Write)?;
+    file.write_at(&mut [IoSlice::new(&[byte])], position as u64)?;
+    file.sync()
 }
 
 /// Makes the files of a directory durable, so that no power loss brings the damage back.
@@ -116,19 +146,89 @@ impl World {
         let at = self.random.index(segments.len() * 3 / 2).min(segments.len().saturating_sub(1));
         let Some(path) = segments.get(at).cloned() else { return };
         let Some(original) = try_read(&disk, &path).ok().filter(|it| !it.is_empty()) else { return };
-        let start = self.random.index(original.len());
-        let block = start..original.len().min(start + [1, 64, 512, 4_096][self.random.index(4)]);
         let file = disk.open(&path, OpenMode::Read).expect("SIM: the disk works");
-        let (how, overwritten) =
-            self.damage_file(&disk, &path, &original, block).expect("SIM: the disk works");
+        let next_base = segments.get(at + 1).and_then(|next| next.file_stem()?.to_str()?.parse().ok());
+        let damaged = match self.random.index(4) {
+            0 => self.flip_in_header(&disk, &path, &original, next_base),
+            1 if self.nodes[node].partition(key).is_some() => self.flip_in_index(&disk, &path),
+            _ => self.damage_file(&disk, &path, &original).map(Some),
+        };
+        let Some((how, overwritten)) = damaged.expect("SIM: the disk works") else { return };
+        let now = try_read(&disk, &path).unwrap_or_default();
+        let mut pairs = BatchIter::new(&original)
+            .map_while(Result::ok)
+            .zip(BatchIter::verified(&now).map_while(Result::ok));
+        let changed_header =
+            pairs.find(|(old, new)| old.header() != new.header()).map(|(_, new)| *new.header());
         self.note(format_args!("{} has {} {how}", node + 1, path.display()));
         self.note_storage_fault(node);
-        let original = Rc::new(Original { bytes: original, file });
+        let original = Rc::new(Original { bytes: original, file, changed_header });
         if let Some(partition) = self.nodes[node].process.as_mut().and_then(|it| it.partitions.get_mut(&key))
         {
             partition.original = Some(original.clone());
         }
         self.segment_damage = Some(SegmentDamage { node, key, path, original, overwritten });
+    }
+
+    /// Changes one bit in a field of a batch's header, unless that moves the batch within a gap, which no reader can notice.
+    fn flip_in_header(
+        &mut self,
+        disk: &SimDisk,
+        path: &Path,
+        original: &[u8],
+        next_base: Option<i64>,
+    ) -> std::io::Result<Option<(String, Option<Overwritten>)>> {
+        let batches: Vec<Batch<'_>> = BatchIter::new(original).map_while(Result::ok).collect();
+        if batches.is_empty() {
+            return Ok(None);
+        }
+        // The first and the last batch have other neighbours, and the CRC does not cover the first three fields.
+        let at = [0, batches.len() - 1, self.random.index(batches.len())][self.random.index(3)];
+        let fields = [3, HEADER_FIELDS.len()][self.random.index(2)];
+        let field = HEADER_FIELDS[self.random.index(fields)].clone();
+        let byte = if self.random.chance(500) {
+            field.end - 1
+        } else {
+            field.start + self.random.index(field.len())
+        };
+        let mut changed = batches[at].bytes().to_vec();
+        changed[byte] ^= 1 << self.random.index(8);
+        let previous_end = at.checked_sub(1).map_or(0, |before| batches[before].next_offset());
+        let next_base = batches.get(at + 1).map(|next| next.base_offset).or(next_base);
+        let is_in_gap = BatchHeader::parse(&changed).is_ok_and(|moved| {
+            let fits_before_next =
+                next_base.map_or(!self.plan.compacted.is_empty(), |next| moved.next_offset() <= next);
+            let is_down = moved.base_offset < batches[at].base_offset;
+            field.start == 0 && moved.base_offset >= previous_end && (is_down || fits_before_next)
+        });
+        if is_in_gap {
+            return Ok(None);
+        }
+        let position = batches[..at].iter().map(|batch| batch.bytes().len()).sum::<usize>() + byte;
+        overwrite(disk, path, position, changed[byte])?;
+        let how = format!("changed in byte {byte} of the batch at offset {}", batches[at].base_offset);
+        Ok(Some((how, Some((position, vec![changed[byte]])))))
+    }
+
+    /// Changes one bit in an index of the segment whose log file is `path`.
+    fn flip_in_index(
+        &mut self,
+        disk: &SimDisk,
+        path: &Path,
+    ) -> std::io::Result<Option<(String, Option<Overwritten>)>> {
+        let read = |extension: &&str| {
+            Some((path.with_extension(extension), try_read(disk, &path.with_extension(extension)).ok()?))
+        };
+        let mut indexes: Vec<_> =
+            ["index", "timeindex", "txnindex", "txnindex"].iter().filter_map(read).collect();
+        indexes.retain(|(_, bytes)| !bytes.is_empty());
+        if indexes.is_empty() {
+            return Ok(None);
+        }
+        let (index, bytes) = &indexes[self.random.index(indexes.len())];
+        let position = self.random.index(bytes.len());
+        overwrite(disk, index, position, bytes[position] ^ (1 << self.random.index(8)))?;
+        Ok(Some((format!("with a bit changed at {position} of {}", index.display()), None)))
     }
 
     /// Returns what was done, and the position and content of any overwritten bytes.
@@ -137,8 +237,9 @@ impl World {
         disk: &SimDisk,
         path: &Path,
         original: &[u8],
-        block: Range<usize>,
     ) -> std::io::Result<(String, Option<Overwritten>)> {
+        let start = self.random.index(original.len());
+        let block = start..original.len().min(start + [1, 64, 512, 4_096][self.random.index(4)]);
         let file = disk.open(path, OpenMode::Write)?;
         let done = match self.random.index(6) {
             0 => disk.remove(path).map(|()| ("removed".to_owned(), None))?,

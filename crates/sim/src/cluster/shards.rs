@@ -126,7 +126,7 @@ impl World {
             };
             let Ok(next) = next else {
                 hold!(34, !partition.is_sound(), "a coordinator cannot read its log: {next:?}");
-                partition.log().suspect_range(at, LOAD_BYTES as u32);
+                partition.log().suspect(at);
                 let epoch = slot.coordinator.leader_epoch();
                 self.unload_shard(node, key);
                 return self.load_shard(node, key, epoch);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_groups::share::{PartitionsToInitialize, ShareRequest};
 use ottla_protocol::ErrorCode;
-use ottla_records::{Batch, BatchHeader};
+use ottla_records::BatchHeader;
 use ottla_share::{
     Acknowledged, AcquireLimits, AcquireMode, LeaderEffect, LeaderSharePartition, LogBatches, LogRead,
     Request, Response, Settings, SharePartitionKey, is_coordinator_unavailable, member_error,
@@ -306,13 +306,7 @@ impl World {
                 Err(ErrorCode::OffsetOutOfRange) => return Ok(LogRead::OutOfRange { log_start }),
                 read => read?,
             };
-            let head = |at| {
-                let is_damaged = Batch::parse(&read.bytes[at..]).is_ok_and(|batch| batch.verify().is_err());
-                BatchHeader::parse(&read.bytes[at..])
-                    .ok()
-                    .filter(|_| !is_damaged)
-                    .ok_or(ErrorCode::KafkaStorageError)
-            };
+            let head = |at| BatchHeader::parse(&read.bytes[at..]).map_err(|_| ErrorCode::KafkaStorageError);
             let batches = LogBatches::find(read.bytes.len(), head, &read.aborted, offset, max_records)?;
             Ok(LogRead::Found { log_start, batches, records: () })
         })

@@ -638,8 +638,10 @@ fn serve_fetch(
     let read =
         replica.fetch(fetch, FETCH_BYTES, true, Reader::Replica { id, broker_epoch, counts: true }, host)?;
     let records = read.slice.map_or(Ok(Vec::new()), |slice| slice.to_vec());
+    let records = records.map_err(|_| ErrorCode::KafkaStorageError)?;
+    let has_gaps = ottla_records::gaps::first_gap(&records, fetch.offset).is_some();
     let (high_watermark, log_start) = (read.high_watermark, read.log_start_offset);
     replica.watermark_sent(id, high_watermark);
-    let fetched = Fetched { diverging: read.diverging, records: &[], high_watermark, log_start };
-    Ok((fetched, records.map_err(|_| ErrorCode::KafkaStorageError)?))
+    let fetched = Fetched { diverging: read.diverging, records: &[], has_gaps, high_watermark, log_start };
+    Ok((fetched, records))
 }

@@ -11,9 +11,10 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::wire::Records;
 use ottla_records::Entry;
+use ottla_records::gaps::Jump;
 use tokio::time::Instant;
 
-use super::{Cursor, Lane, State, Wanted, is_coordinators};
+use super::{Cursor, Lane, Partition, State, Wanted, is_coordinators};
 use crate::capture::CaptureEvent;
 use crate::links::{error_code, rejected};
 
@@ -176,6 +177,14 @@ impl State {
         }
         self.unready.remove(id);
         let records = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+        if let Err(jump) = self.check_offsets(id, &records, data) {
+            // The topic may have become a compacted one since the last refresh.
+            self.request_refresh();
+            return self.pause(
+                id,
+                &Failure::Fatal(format!("failed to copy {id} from its leader: {jump}; {}", Jump::REMEDY)),
+            );
+        }
         let next = self.read(id, &records, data.high_watermark, info, is_shared);
         if !self.hiding.has_transactions
             && !self.topics.contains_key(TRANSACTIONS_TOPIC)
@@ -185,6 +194,21 @@ impl State {
             self.request_refresh();
         }
         next
+    }
+
+    /// Checks that the batches continue at the partition's position, unless its log is known to have gaps.
+    fn check_offsets(&mut self, id: &PartitionId, records: &[u8], data: &PartitionData) -> Result<(), Jump> {
+        let is_compacted = is_coordinators(&id.topic)
+            || self.topics.get(&id.topic).is_some_and(|it| it.tombstone_ms.is_some());
+        let Some(Partition { cursor: Some(cursor), continuity, .. }) = self.partition_mut(id) else {
+            return Ok(());
+        };
+        continuity.was_compacted |= is_compacted;
+        if data.has_gaps {
+            Ok(())
+        } else {
+            continuity.check(records, cursor.position.offset, data.log_start_offset)
+        }
     }
 
     fn read(

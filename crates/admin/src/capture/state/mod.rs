@@ -15,6 +15,7 @@ use ottla_client::Node;
 use ottla_import::importer::Failure;
 use ottla_import::tracker::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_import::{PartitionId, Position, Tracker};
+use ottla_records::gaps::Continuity;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -93,6 +94,7 @@ struct Partition {
     token: u64,
     /// Whether the cursor has been at the high watermark since the last seek, election or failure.
     has_caught_up: bool,
+    continuity: Continuity,
 }
 
 #[derive(Debug)]

@@ -215,6 +215,18 @@ fn a_damaged_batch_is_never_passed() {
 }
 
 #[test]
+fn a_jump_in_the_offsets_is_passed_only_if_the_leader_vouches_for_it() {
+    let mut state = sought(None);
+    let mut data = response(Some(BatchBuilder::new(512)), 1_000);
+    assert!(matches!(handle(&mut state, &data, 0), NextStep::Pause(_)));
+    assert!(state.obstacle().unwrap().contains("the offsets jump from 0 to 512"));
+    assert_eq!(events(&mut state), [""; 0]);
+    data.has_gaps = true;
+    assert_eq!(handle(&mut state, &data, 0), NextStep::Fetch);
+    assert_eq!(events(&mut state), ["batches 0..513"]);
+}
+
+#[test]
 fn queued_batches_hold_the_fetchers_back_until_they_are_taken_or_cancelled() {
     let mut state = sought(None);
     fetch(&mut state, Some(0), 1, 0);

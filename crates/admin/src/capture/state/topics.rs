@@ -98,6 +98,7 @@ impl State {
             cursor: None,
             token: 0,
             has_caught_up: false,
+            continuity: Default::default(),
         };
         partitions.extend(layout.leaders[known..].iter().map(new));
         let is_read = is_coordinators(&name) && self.hidden.is_none();

@@ -32,6 +32,7 @@ fn quiet() -> FakeRead {
         behind: false,
         joining: false,
         is_cut_short: false,
+        is_compacted: false,
     };
     Ok((read, None))
 }

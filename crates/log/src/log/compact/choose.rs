@@ -201,6 +201,7 @@ impl Log {
             path: self.path.clone(),
             location,
             config: self.config.clone(),
+            epochs: self.epochs().to_vec(),
             now_ms,
             delete_retention_ms: rules.delete_retention_ms,
             keeps_expired: false,

@@ -35,9 +35,11 @@ use ottla_records::ids::{Offset, ProducerEpoch, ProducerId};
 use super::Log;
 use crate::config::LogConfig;
 use crate::dir::LogDir;
+use crate::epochs::EpochEntry;
 use crate::error::Error;
 use crate::index::{AbortedIndex, AbortedTxn, SegmentFiles};
 use crate::location::{Location, pin};
+use crate::verify::Bounds;
 pub use choose::Dirtiness;
 use map::OffsetMap;
 use outdated::Outdated;
@@ -179,6 +181,7 @@ pub struct Compaction {
     path: PathBuf,
     location: Location,
     config: Arc<LogConfig>,
+    epochs: Vec<EpochEntry>,
     now_ms: i64,
     delete_retention_ms: i64,
     keeps_expired: bool,
@@ -301,6 +304,10 @@ impl Compaction {
 
     fn files(&self, base: Offset, key: u64) -> SegmentFiles<'_> {
         SegmentFiles { dir: &self.dir, path: &self.path, base, key, suffix: "", swapped: 0 }
+    }
+
+    fn bounds(&self, source: &Source) -> Bounds<'_> {
+        Bounds { base: source.base, end: source.end, epochs: Some(&self.epochs) }
     }
 
     /// Returns the aborted transactions that have records in `source` and a marker at or after `from`.

@@ -89,6 +89,7 @@ impl Log {
             }
         };
         self.segments.splice(replaced, new);
+        self.note_holes();
         self.dir_changes += 1;
         self.update_seals()?;
         self.update_inventory()?;

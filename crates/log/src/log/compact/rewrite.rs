@@ -164,14 +164,14 @@ impl Compaction {
         let file = files.file(FileKind::Log)?;
         let outdated = self.skip_ranges.within(source.base..source.end);
         let skipped = outdated.iter().map(|range| range.positions.clone());
-        let mut batches = Batches::new(files, &*file, 0, source.size.into())
+        let mut batches = Batches::new(&files, &*file, 0..source.size, self.bounds(source))
             .reading(compactor.chunk_bytes, std::mem::take(&mut compactor.read))
             .without(skipped);
         let mut unthrottled = 0;
         while let Some((position, entry)) = batches.next()? {
-            let corrupt =
-                |error: EntryError| files.corrupt(FileKind::Log, position.into(), error.to_string());
-            let entry = entry.map_err(corrupt)?;
+            let corrupt = |error: EntryError| {
+                Error::corrupt(&files.path_of(FileKind::Log), position.into(), error.to_string())
+            };
             let size = entry.bytes().len();
             let mut horizon = DeleteHorizon { at, always: false };
             let mut aborted = None;
@@ -217,10 +217,6 @@ impl Compaction {
                     compactor.filter.filter(&entry, MAX_DECOMPRESSED, horizon, keep, out).map_err(corrupt)?
                 }
             };
-            if filtered != FilterResult::Unchanged {
-                // A rebuilt batch gets a new CRC, which must not hide corruption in the original.
-                entry.verify().map_err(corrupt)?;
-            }
             if let (FilterResult::Empty, Entry::Batch(batch)) = (filtered, &entry)
                 && self.retains_empty_batch(batch)
             {

@@ -101,24 +101,22 @@ impl Compaction {
     ) -> Result<Option<bool>, Error> {
         let files = self.files(source.base, source.key);
         let file = files.file(FileKind::Log)?;
-        let from = match source.base < self.first_dirty {
-            // The index is not available here, so scan the batch headers.
-            true => Segment::unchecked(files, source.size, 0).locate(files, self.first_dirty)?,
-            false => None,
-        };
-        let from = match (from, source.base < self.first_dirty) {
-            (Some(located), _) => located.position,
-            (None, true) => source.size,
-            (None, false) => 0,
-        };
-        let mut batches = Batches::new(files, &*file, from.into(), source.size.into())
+        let bounds = self.bounds(source);
+        // The index is not available here, so this scans the batch headers.
+        let first = Segment::unchecked(files, source.size, 0).locate(
+            files,
+            bounds,
+            self.first_dirty.max(source.base),
+        )?;
+        let Some(first) = first else { return Ok(Some(true)) };
+        let mut batches = Batches::new(&files, &*file, first.position..source.size, bounds)
+            .after(first.previous)
             .reading(compactor.chunk_bytes, std::mem::take(&mut compactor.read));
         let mut unthrottled = 0;
         while let Some((position, entry)) = batches.next()? {
             let corrupt = |error: ottla_records::EntryError| {
-                files.corrupt(FileKind::Log, position.into(), error.to_string())
+                Error::corrupt(&files.path_of(FileKind::Log), position.into(), error.to_string())
             };
-            let entry = entry.and_then(|entry| entry.verify().map(|()| entry)).map_err(corrupt)?;
             unthrottled += entry.bytes().len();
             if unthrottled >= compactor.chunk_bytes && !throttle(std::mem::take(&mut unthrottled)) {
                 return Ok(None);

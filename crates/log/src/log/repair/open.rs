@@ -5,15 +5,18 @@ use std::path::Path;
 use ottla_records::ids::Offset;
 use ottla_records::mutant;
 
+use super::scan::{Medium, Scan};
 use super::segment_named_in;
 use crate::dir::{ClosedLogs, LogDir, PartitionDir};
 use crate::error::Error;
 use crate::fs::OpenMode;
 use crate::holes::SegmentDamage;
+use crate::index::FileKind;
 use crate::log::inventory::{Listed, Listing};
 use crate::log::leftovers::Names;
 use crate::log::open::Kind;
 use crate::log::{LoadReport, Log, OpenOptions};
+use crate::verify::Bounds;
 
 impl Log {
     /// Opens the log of a replica, which may be [damaged](Log::is_damaged). Otherwise this is like [`Log::open_tiered`], and the
@@ -93,7 +96,7 @@ impl Log {
                 break;
             }
             let next = self.segments[at + 1].base;
-            let mut damage = self.find_holes(at, next, expected, next <= options.recovery_point)?.1;
+            let mut damage = self.find_holes(at, next, expected, next <= options.recovery_point)?;
             if is_replacing {
                 damage = SegmentDamage::whole(base..next, size, "its replacement was interrupted".to_owned());
                 self.is_state_incomplete = true;
@@ -108,12 +111,29 @@ impl Log {
         Ok(())
     }
 
+    /// Scans the segment at index `at`, whose batches are before offset `end`, and whose file should have `expected` bytes.
+    fn find_holes(
+        &self,
+        at: usize,
+        end: Offset,
+        expected: Option<u32>,
+        has_all_epochs: bool,
+    ) -> Result<SegmentDamage, Error> {
+        let segment = &self.segments[at];
+        let path = segment.files(&self.dir, &self.path).path_of(FileKind::Log);
+        let file = self.dir.open_file(&path, OpenMode::Read)?;
+        let bounds = Bounds { base: segment.base, end, epochs: has_all_epochs.then(|| self.epochs()) };
+        let mut scan = Scan::new(file, path, segment.size, bounds, Medium::Cache);
+        while scan.step(|_| ())? {}
+        Ok(scan.into_damage(expected))
+    }
+
     /// Adds a segment after a damaged last one, at the highest offset that is known to have been reached. Returns false if that
     /// segment should have no batches.
     fn roll_damaged_tail(&mut self, options: &OpenOptions) -> Result<bool, Error> {
         let (at, base, size) = (self.segments.len() - 1, self.active().base, self.active().size);
         // A segment's offsets are within 2^31 of its base.
-        let (_, damage) = self.find_holes(at, base.saturating_add(1 << 31), None, false)?;
+        let damage = self.find_holes(at, base.saturating_add(1 << 31), None, false)?;
         let tail = damage.holes.last().filter(|hole| hole.bytes.end == size);
         let valid_end = tail.map_or(damage.end, |hole| hole.offsets.start);
         // A clean shutdown leaves a snapshot at the log end offset.

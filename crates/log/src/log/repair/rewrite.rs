@@ -12,15 +12,15 @@ use ottla_records::ids::{LeaderEpoch, Offset};
 
 use super::Log;
 use crate::dir::LogDir;
-use crate::epochs::EpochEntry;
+use crate::epochs::{EpochEntry, epoch_at};
 use crate::error::Error;
 use crate::fs::{DiskFile, OpenMode};
 use crate::holes::{Hole, SegmentDamage};
-use crate::index::FileKind;
+use crate::index::{FileKind, SegmentFiles};
 use crate::location::{Location, pin};
 use crate::log::inventory::{Listed, Listing};
 use crate::log::retention::with_suffix;
-use crate::segment::MAX_SIZE;
+use crate::segment::{MAX_SIZE, Segment};
 
 /// The bytes that one step copies.
 const CHUNK: u32 = 4 << 20;
@@ -93,7 +93,15 @@ pub struct Rewrite {
 }
 
 impl Log {
-    /// Prepares to rewrite the first segment that has holes. Returns `None` if there is none.
+    /// Returns the first offset that the next [rewrite](Log::begin_rewrite) needs from another replica, if it begins with one.
+    pub fn first_missing_offset(&self) -> Option<Offset> {
+        let damage = self.segments.iter().find_map(|segment| segment.damage.as_deref())?;
+        let first = damage.holes.first().filter(|_| !damage.is_cached)?;
+        Some(first.offsets.start.max(self.start)).filter(|offset| *offset < first.offsets.end)
+    }
+
+    /// Prepares to rewrite the first segment that has holes. Returns `None` if there is none. Run the
+    /// [examinations](Log::next_examination) first.
     pub fn begin_rewrite(&mut self) -> Option<Rewrite> {
         let at = self.segments.iter().position(|segment| segment.damage.is_some())?;
         let damage = self.segments[at].damage.as_deref()?.clone();
@@ -122,7 +130,7 @@ impl Log {
             key: segment.key,
             file: segment.files(&self.dir, &self.path).path_of(FileKind::Log),
             size: segment.size,
-            holes: damage.holes.into_iter().rev().collect(),
+            holes: damage.holes.into_iter().rev().filter(|_| !damage.is_cached).collect(),
             expected_size: damage.expected_size,
             written: 0,
         }
@@ -161,7 +169,7 @@ impl Log {
         }) {
             return Ok(false);
         }
-        let located = segment.locate(segment.files(&self.dir, &self.path), offset)?;
+        let located = self.locate(self.segment_at(offset), offset)?;
         rewrite.parts.truncate(rewrite.at + 1);
         for hole in &mut rewrite.parts[rewrite.at].holes {
             hole.offsets.end = offset;
@@ -170,8 +178,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Puts the files of a finished rewrite in place, and rebuilds their indexes. With `keeps_damaged`, the old files stay under
-    /// other names, which are returned.
+    /// Puts the files of a finished rewrite in place. They cannot be read before their [examination](Log::next_examination). With
+    /// `keeps_damaged`, the old files stay under other names, which are returned.
     ///
     /// # Panics
     /// If the rewrite is not done, or the log no longer [has its segments](Log::has_segments_of).
@@ -195,22 +203,18 @@ impl Log {
         self.dir.sync_dir(&self.path)?;
         let replaced = self.replace_files(rewrite, keeps_damaged, now_ms);
         let kept = replaced.inspect_err(|error| self.dir.mark_offline(|| error.to_string()))?;
-        self.note_holes();
         if rewrite.is_whole {
             self.first_dirty = self.segments[0].base;
+            // The transaction indexes are still those of this replica's own compaction.
+            self.is_state_incomplete = true;
+            self.examined_state = None;
         }
-        // Without holes, these indexes come out right and need no second rebuild.
-        let was_incomplete = self.is_state_incomplete;
-        self.is_state_incomplete &= self.has_holes;
-        let rebuilt = rewrite.parts.iter().try_for_each(|part| {
-            let at = self.segment_at(part.base);
-            self.examining_before(Offset::MAX, now_ms, |log| log.rebuild_while_open(at, now_ms))
-        });
-        self.is_state_incomplete |= was_incomplete;
-        rebuilt.inspect_err(|error| self.dir.mark_offline(|| error.to_string()))?;
-        self.settle_suspects()?;
-        self.dir.sync_dir(&self.path)?;
-        self.complete_state(now_ms).map(|()| kept)
+        // After a crash, the seals have the indexes rebuilt.
+        let settled = self.settle_suspects().and_then(|()| self.dir.sync_dir(&self.path));
+        for part in &rewrite.parts {
+            self.hide_until_examined(self.segment_at(part.base), Some(part.written));
+        }
+        settled.map(|()| kept)
     }
 
     fn replace_files(
@@ -240,6 +244,18 @@ impl Log {
             self.renew_segment(at, part.written, now_ms);
         }
         self.dir.sync_dir(&self.path).map(|()| kept)
+    }
+
+    /// Takes the new, durable log file of the segment at index `at` into use. Reads of earlier segments need its transaction index.
+    fn renew_segment(&mut self, at: usize, size: u32, now_ms: i64) {
+        let old = self.segments[at].files(&self.dir, &self.path);
+        self.segments[at].close(old);
+        self.dir.windows().forget(old.key);
+        let mut new =
+            Segment::unchecked(SegmentFiles { key: self.dir.handles().new_keys(4), ..old }, size, now_ms);
+        new.aborted = std::mem::take(&mut self.segments[at].aborted);
+        new.synced = true;
+        self.segments[at] = new;
     }
 }
 
@@ -365,8 +381,7 @@ impl Rewrite {
     }
 
     fn is_in_history(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
-        let known = self.epochs[..self.epochs.partition_point(|entry| entry.start_offset <= offset)].last();
-        let has_same_epoch = epoch < 0 || known.is_none_or(|known| known.epoch == epoch);
+        let has_same_epoch = epoch < 0 || epoch_at(&self.epochs, offset).is_none_or(|known| known == epoch);
         offset < self.log_end && has_same_epoch
     }
 

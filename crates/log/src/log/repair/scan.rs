@@ -1,22 +1,21 @@
 //! Reads a log file that may be damaged anywhere, and finds its valid batches and the holes between them.
 //!
-//! The CRC covers neither a batch's base offset nor its leader epoch, so those are compared with the neighbouring batches. Every
-//! replica runs the same scan on the same batches, so a rule that rejected a valid log would stop the whole partition. The rules
-//! therefore reject only what no writer produces.
+//! A reader stops at the first batch that does not [verify](crate::verify). A scan applies the same rules, and then searches for the
+//! next batch.
 
 use std::io;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_records::Entry;
 use ottla_records::batch::{FRAME_SIZE, peek};
-use ottla_records::crc::crc32c;
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
+use ottla_records::ids::Offset;
 
+use crate::epochs::EpochEntry;
 use crate::error::Error;
 use crate::fs::DiskFile;
 use crate::holes::{Hole, SegmentDamage};
+use crate::verify::{Bounds, Flaw, LARGE_BATCH, Previous, base_offset};
 
 /// The read size, and the work of one step.
 const CHUNK: usize = 1 << 20;
@@ -24,22 +23,36 @@ const CHUNK: usize = 1 << 20;
 const BLOCK: usize = 4096;
 /// The last hole of a segment with more takes the rest of the file.
 const MAX_HOLES: usize = 1024;
-/// The length of a batch header up to and including its CRC.
-const IDENTIFYING_BYTES: usize = 21;
 
-/// A batch whose CRC matches.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct ValidBatch {
+/// Where a scan gets its bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Medium {
+    /// As any reader does. The page cache can hide damage on the disk.
+    Cache,
+    /// From the disk, without changing the page cache.
+    Disk,
+}
+
+impl Medium {
+    /// Reads at `position` until `buffer` is full or the file ends. The file must not be shared.
+    pub(super) fn read(self, file: &dyn DiskFile, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        match file.as_std().filter(|_| self == Medium::Disk) {
+            Some(file) => ottla_platform::read_from_disk(file, buffer, position),
+            None => file.read_at(buffer, position),
+        }
+    }
+}
+
+pub(super) fn is_bad_sector(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
+/// A batch that a scan has verified.
+pub(super) struct ValidBatch<'a> {
+    pub(super) entry: Entry<'a>,
     pub(super) position: u32,
-    pub(super) size: u32,
-    pub(super) base_offset: Offset,
-    pub(super) end_offset: Offset,
     /// The end offset of the valid batch before it.
     pub(super) previous_end: Offset,
-    pub(super) max_timestamp: TimestampMs,
-    pub(super) epoch: LeaderEpoch,
-    /// A checksum of its offset, leader epoch and CRC.
-    pub(super) fingerprint: u32,
 }
 
 /// The start of a hole whose end has not been found yet.
@@ -53,43 +66,38 @@ struct OpenHole {
 #[derive(Debug)]
 pub(super) struct Scan {
     window: Window,
-    /// The offsets that the segment may have.
-    offsets: Range<Offset>,
-    latest_epoch: Option<LeaderEpoch>,
-    position: u32,
-    /// The end offset of the last valid batch.
+    base: Offset,
     end: Offset,
-    /// The last batch, and the epoch of the one before it, unless a hole is between.
-    previous: Option<(ValidBatch, Option<LeaderEpoch>)>,
+    epochs: Vec<EpochEntry>,
+    position: u32,
+    /// The last valid batch.
+    previous: Previous,
+    /// The position of a batch that the one before it overlaps, and the only base offset that would prove it right.
+    contradicted: Option<(u32, Offset)>,
     open: Option<OpenHole>,
     holes: Vec<Hole>,
 }
 
 impl Scan {
-    /// Prepares to scan `bytes` of a file, which start with a batch.
+    /// Prepares to scan the first `len` bytes of a file.
     pub(super) fn new(
         file: Arc<dyn DiskFile>,
         path: PathBuf,
-        bytes: Range<u32>,
-        offsets: Range<Offset>,
-        latest_epoch: Option<LeaderEpoch>,
+        len: u32,
+        bounds: Bounds<'_>,
+        medium: Medium,
     ) -> Scan {
         Scan {
-            window: Window { file, path, len: bytes.end, start: 0, buffer: Vec::new(), spares_cache: false },
-            position: bytes.start,
-            end: offsets.start,
-            offsets,
-            latest_epoch,
-            previous: None,
+            window: Window { file, path, len, start: 0, buffer: Vec::new(), medium },
+            base: bounds.base,
+            end: bounds.end,
+            epochs: bounds.epochs.unwrap_or_default().to_vec(),
+            position: 0,
+            previous: Previous::ending_at(bounds.base),
+            contradicted: None,
             open: None,
             holes: Vec::new(),
         }
-    }
-
-    /// Keeps what the scan reads out of the page cache, unless it is there already.
-    pub(super) fn sparing_cache(mut self) -> Scan {
-        self.window.spares_cache = true;
-        self
     }
 
     pub(super) fn position(&self) -> u32 {
@@ -102,17 +110,30 @@ impl Scan {
         closed.or(self.open.as_ref().map(|open| (open.position, &*open.reason)))
     }
 
-    /// Scans about one chunk, and passes each valid batch to `each`. The next batch can still show that it belongs to a hole.
-    /// Returns whether more is left.
-    pub(super) fn step(&mut self, mut each: impl FnMut(&ValidBatch)) -> Result<bool, Error> {
+    /// Scans about one chunk, and passes each valid batch to `each`. Returns whether more is left.
+    pub(super) fn step(&mut self, mut each: impl FnMut(ValidBatch<'_>)) -> Result<bool, Error> {
         let until = self.window.len.min(self.position.saturating_add(CHUNK as u32));
         while self.position < until {
-            match self.batch_at(self.position)? {
-                Ok(batch) => {
-                    self.position += batch.size;
-                    self.take(batch).inspect(|batch| each(batch));
+            let (position, previous_end) = (self.position, self.previous.end);
+            let proof = self.contradicted.filter(|(at, _)| *at == position).map(|(_, base)| base);
+            let found = self.batch_at(position)?.and_then(|entry| match base_offset(&entry) {
+                base if proof.is_some_and(|proof| proof != base) => {
+                    Err(Flaw::OverlapsPrevious { base, previous_end })
                 }
-                Err(reason) => self.skip_invalid(reason)?,
+                _ => Ok(entry),
+            });
+            match found {
+                Ok(entry) => {
+                    let (size, base, previous) =
+                        (entry.bytes().len(), base_offset(&entry), Previous::of(&entry));
+                    each(ValidBatch { entry, position, previous_end });
+                    if let Some(OpenHole { position: start, reason }) = self.open.take() {
+                        self.holes.push(Hole { offsets: previous_end..base, bytes: start..position, reason });
+                    }
+                    self.previous = previous;
+                    self.position += size as u32;
+                }
+                Err(flaw) => self.skip_invalid(flaw)?,
             }
             if self.open.is_some() && self.holes.len() + 1 >= MAX_HOLES {
                 self.position = self.window.len;
@@ -121,103 +142,48 @@ impl Scan {
         Ok(self.position < self.window.len)
     }
 
-    /// Reads and verifies the batch at `position`. The inner error is the reason why it is invalid.
-    fn batch_at(&mut self, position: u32) -> Result<Result<ValidBatch, String>, Error> {
+    /// Reads the batch at `position`, and verifies it as a successor of the last valid one.
+    fn batch_at(&mut self, position: u32) -> Result<Result<Entry<'_>, Flaw>, Error> {
+        let bounds = Bounds { base: self.base, end: self.end, epochs: Some(&self.epochs) };
         let frame = match peek(self.window.read(position, FRAME_SIZE)?) {
             Ok(frame) => frame,
-            Err(error) => return Ok(Err(error.to_string())),
+            Err(error) => return Ok(Err(error.into())),
         };
-        if !self.offsets.contains(&frame.base_offset) {
-            return Ok(Err(format!("offset {} does not belong to this segment", frame.base_offset)));
+        let left = (self.window.len - position) as usize;
+        if frame.size > left
+            || ((LARGE_BATCH + 1..left).contains(&frame.size)
+                && bounds.frame(self.window.read(position + frame.size as u32, FRAME_SIZE)?).is_none())
+        {
+            return Ok(Err(Flaw::Length(frame.size)));
         }
-        if frame.size > (self.window.len - position) as usize {
-            return Ok(Err(format!("a batch of {} bytes extends past the end of the file", frame.size)));
-        }
-        let parsed = Entry::parse(self.window.read(position, frame.size)?);
-        let entry = match parsed.and_then(|entry| entry.verify().map(|()| entry)) {
-            Ok(entry) => entry,
-            Err(error) => return Ok(Err(error.to_string())),
-        };
-        let (last_offset, epoch) = (entry.last_offset(), entry.leader_epoch());
-        if !(frame.base_offset..self.offsets.end).contains(&last_offset) {
-            return Ok(Err(format!("offset {last_offset} does not belong to this segment")));
-        }
-        if self.latest_epoch.is_some_and(|latest| epoch > latest) {
-            return Ok(Err(format!("leader epoch {epoch} has not begun")));
-        }
-        Ok(Ok(ValidBatch {
-            position,
-            size: frame.size as u32,
-            base_offset: frame.base_offset,
-            end_offset: last_offset + 1,
-            previous_end: self.end,
-            max_timestamp: entry.max_timestamp(),
-            epoch,
-            fingerprint: crc32c(&entry.bytes()[..IDENTIFYING_BYTES]),
-        }))
-    }
-
-    /// Compares a batch with those before it. Returns it unless it belongs to a hole.
-    fn take(&mut self, batch: ValidBatch) -> Option<ValidBatch> {
-        let overlap = || format!("a batch at offset {} follows a later one", batch.base_offset);
-        match self.previous {
-            // One of the two offsets has changed. If the previous batch follows a gap, it may be that one.
-            Some((previous, _))
-                if batch.base_offset < self.end && previous.base_offset > previous.previous_end =>
-            {
-                self.retract(previous, overlap());
-                if batch.base_offset != self.end + (previous.end_offset - previous.base_offset) {
-                    return None;
-                }
-            }
-            _ if batch.base_offset < self.end => {
-                self.open_hole(batch.position, overlap());
-                return None;
-            }
-            Some((previous, Some(earlier))) if earlier == batch.epoch && previous.epoch != earlier => {
-                self.retract(previous, format!("leader epoch {} interrupts epoch {earlier}", previous.epoch));
-            }
-            _ => {}
-        }
-        if let Some(OpenHole { position, reason }) = self.open.take() {
-            let (offsets, bytes) = (self.end..batch.base_offset, position..batch.position);
-            self.holes.push(Hole { offsets, bytes, reason });
-        }
-        self.previous = Some((batch, self.previous.map(|(previous, _)| previous.epoch)));
-        self.end = batch.end_offset;
-        Some(batch)
-    }
-
-    /// Makes the last valid batch the start of a hole, or a part of the hole before it.
-    fn retract(&mut self, batch: ValidBatch, reason: String) {
-        self.end = batch.previous_end;
-        match self.holes.pop_if(|hole| hole.bytes.end == batch.position) {
-            Some(hole) => self.open_hole(hole.bytes.start, hole.reason),
-            None => self.open_hole(batch.position, reason),
-        }
-    }
-
-    fn open_hole(&mut self, position: u32, reason: String) {
-        self.previous = None;
-        self.open.get_or_insert(OpenHole { position, reason });
+        Ok(bounds.verify(self.window.read(position, frame.size + FRAME_SIZE)?, self.previous))
     }
 
     /// Moves on to the next position that may have a batch.
-    fn skip_invalid(&mut self, reason: String) -> Result<(), Error> {
+    fn skip_invalid(&mut self, flaw: Flaw) -> Result<(), Error> {
         let position = self.position;
-        if self.open.is_none() {
-            self.open_hole(position, reason);
-            // The batch's own length is tried first, because a record's value may look like a batch.
-            let size = peek(self.window.read(position, FRAME_SIZE)?).map_or(0, |frame| frame.size);
-            let next = u32::try_from(position as usize + size).unwrap_or(u32::MAX);
-            if size > 0
-                && (next == self.window.len || (next < self.window.len && self.batch_at(next)?.is_ok()))
-            {
-                self.position = next;
-                return Ok(());
-            }
+        let is_first = self.open.is_none();
+        self.open.get_or_insert_with(|| OpenHole { position, reason: flaw.to_string() });
+        self.previous.epoch = None;
+        let size = peek(self.window.read(position, FRAME_SIZE)?).map_or(0, |frame| frame.size);
+        let next = u32::try_from(position as usize + size).unwrap_or(u32::MAX);
+        // One of the two offsets has changed. The next batch is right if this one fills the gap before it exactly.
+        if let Flaw::OverlapsNext { offsets, .. } = flaw {
+            self.contradicted = Some((next, self.previous.end + offsets));
         }
-        let offsets = self.end..self.offsets.end;
+        // The batch's own length is tried first, because a record's value may look like a batch.
+        let is_length_right = match flaw {
+            Flaw::Invalid(_) | Flaw::Length(_) => {
+                let len = self.window.len;
+                is_first && size > 0 && (next == len || (next < len && self.batch_at(next)?.is_ok()))
+            }
+            _ => true,
+        };
+        if is_length_right {
+            self.position = next;
+            return Ok(());
+        }
+        let offsets = self.previous.end..self.end;
         let bytes = self.window.read(position + 1, BLOCK)?;
         let is_candidate =
             |frame: &[u8]| peek(frame).is_ok_and(|it| it.magic == 2 && offsets.contains(&it.base_offset));
@@ -228,23 +194,23 @@ impl Scan {
 
     /// Ends a scan of the whole file, which should have `expected_size` bytes. Without that size, any gap at the end is a hole.
     pub(super) fn into_damage(mut self, expected_size: Option<u32>) -> SegmentDamage {
-        let len = self.window.len;
+        let (len, valid_end) = (self.window.len, self.previous.end);
         let valid_len = self.open.as_ref().map_or(len, |open| open.position);
-        let end = if expected_size == Some(valid_len) { self.end } else { self.offsets.end };
-        if self.end < end || valid_len < len {
+        let end = if expected_size == Some(valid_len) { valid_end } else { self.end };
+        if valid_end < end || valid_len < len {
             let reason = match self.open {
                 Some(open) => open.reason,
                 None if len == 0 => "the file is missing or empty".to_owned(),
                 None => "the file ends early".to_owned(),
             };
-            self.holes.push(Hole { offsets: self.end..end, bytes: valid_len..len, reason });
+            self.holes.push(Hole { offsets: valid_end..end, bytes: valid_len..len, reason });
         }
         match expected_size {
             Some(expected) if expected != len && self.holes.is_empty() => {
                 let reason = format!("the file has {len} bytes instead of {expected}");
-                SegmentDamage { expected_size, ..SegmentDamage::whole(self.offsets, len, reason) }
+                SegmentDamage { expected_size, ..SegmentDamage::whole(self.base..self.end, len, reason) }
             }
-            _ => SegmentDamage { holes: self.holes, end, expected_size },
+            _ => SegmentDamage { holes: self.holes, end, expected_size, is_cached: false },
         }
     }
 }
@@ -259,7 +225,7 @@ struct Window {
     /// The file position of the buffer's first byte.
     start: u32,
     buffer: Vec<u8>,
-    spares_cache: bool,
+    medium: Medium,
 }
 
 impl Window {
@@ -267,10 +233,13 @@ impl Window {
     fn read(&mut self, position: u32, wanted: usize) -> Result<&[u8], Error> {
         let left = (self.len - position) as usize;
         let wanted = wanted.min(left);
-        if position < self.start || (position - self.start) as usize + wanted > self.buffer.len() {
+        let skipped = position.checked_sub(self.start).map_or(usize::MAX, |skipped| skipped as usize);
+        if skipped.saturating_add(wanted) > self.buffer.len() {
+            self.buffer.drain(..skipped.min(self.buffer.len()));
             self.start = position;
-            self.buffer.resize(wanted.max(CHUNK).min(left), 0);
-            let filled = self.fill();
+            let kept = self.buffer.len();
+            self.buffer.resize(wanted.max(kept + CHUNK).min(left), 0);
+            let filled = self.fill(kept);
             filled
                 .inspect_err(|_| self.buffer.clear())
                 .map_err(|source| Error::io("read", &self.path, source))?;
@@ -278,26 +247,26 @@ impl Window {
         Ok(&self.buffer[(position - self.start) as usize..][..wanted])
     }
 
-    fn fill(&mut self) -> io::Result<()> {
+    /// Fills the buffer after its first `kept` bytes.
+    fn fill(&mut self, kept: usize) -> io::Result<()> {
         let read = |buffer: &mut [u8], position: u64| {
-            let count = match self.file.as_std().filter(|_| self.spares_cache) {
-                Some(file) => ottla_platform::read_without_caching(file, buffer, position)?,
-                None => self.file.read_at(buffer, position)?,
-            };
+            let count = self.medium.read(&*self.file, buffer, position)?;
             buffer[count..].fill(0);
             Ok(())
         };
-        let is_bad_sector =
-            |error: &io::Error| error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
-        match read(&mut self.buffer, self.start.into()) {
+        let (mut rest, mut position) = (&mut self.buffer[kept..], u64::from(self.start) + kept as u64);
+        match read(rest, position) {
             Err(error) if is_bad_sector(&error) => {}
             done => return done,
         }
-        for (block, position) in self.buffer.chunks_mut(BLOCK).zip((u64::from(self.start)..).step_by(BLOCK)) {
+        while !rest.is_empty() {
+            let block;
+            (block, rest) = rest.split_at_mut((BLOCK - position as usize % BLOCK).min(rest.len()));
             match read(block, position) {
                 Err(error) if is_bad_sector(&error) => block.fill(0),
                 done => done?,
             }
+            position += block.len() as u64;
         }
         Ok(())
     }

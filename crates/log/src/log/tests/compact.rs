@@ -12,7 +12,7 @@ use super::*;
 use crate::{Compaction, CompactionCounts, CompactionRules, CompactionStep, Compactor, Dirtiness};
 
 /// Compacts regardless of the dirty ratio.
-const RULES: CompactionRules = CompactionRules {
+pub(super) const RULES: CompactionRules = CompactionRules {
     min_lag_ms: 0,
     max_lag_ms: i64::MAX,
     min_dirty_ratio: 0.0,
@@ -74,7 +74,7 @@ fn all(log: &Log) -> Vec<Row> {
     }
 }
 
-fn try_compact(
+pub(super) fn try_compact(
     log: &mut Log,
     rules: &CompactionRules,
     now_ms: i64,

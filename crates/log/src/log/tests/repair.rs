@@ -7,7 +7,7 @@ use crate::{Offered, RewriteStep};
 /// The end of the test log, which has segments at 0, 20, 40 and 60.
 const END: Offset = 70;
 
-fn name(base: Offset, extension: &str) -> String {
+pub(super) fn name(base: Offset, extension: &str) -> String {
     format!("{base:020}.{extension}")
 }
 
@@ -34,7 +34,7 @@ impl Bench {
     }
 
     /// Changes a file durably, and in place.
-    fn alter(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn alter(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut bytes = self.file(name);
         change(&mut bytes);
         let file = self.disk.open(&Path::new("/data/t-0").join(name), OpenMode::Write).unwrap();
@@ -48,11 +48,11 @@ impl Bench {
 fn scrub(log: &mut Log) -> Result<usize, Error> {
     let mut problems = 0;
     for base in bases(log) {
-        let mut check = log.begin_check(base, None);
+        let mut check = log.begin_check(base);
         while check.step()? {}
-        if check.result().problem.is_some() && !check.result().was_damaged {
+        if !check.result().was_damaged && log.take_problem(check.result()) {
             problems += 1;
-            log.examine_segment(base, NOW)?;
+            log.examine(NOW)?;
         }
     }
     Ok(problems)
@@ -63,8 +63,9 @@ fn holes(log: &Log) -> Vec<std::ops::Range<Offset>> {
 }
 
 /// Fills all holes from `copy`, one batch at a time. Returns the offsets that were needed.
-fn repair(log: &mut Log, copy: &[(Offset, Vec<u8>)]) -> Result<Vec<Offset>, Error> {
+pub(super) fn repair(log: &mut Log, copy: &[(Offset, Vec<u8>)]) -> Result<Vec<Offset>, Error> {
     let mut needed = Vec::new();
+    log.examine(NOW)?;
     while let Some(mut rewrite) = log.begin_rewrite() {
         loop {
             match rewrite.step()? {
@@ -78,8 +79,9 @@ fn repair(log: &mut Log, copy: &[(Offset, Vec<u8>)]) -> Result<Vec<Offset>, Erro
             }
         }
         log.finish_rewrite(&rewrite, false, NOW)?;
+        log.examine(NOW)?;
     }
-    log.complete_state(NOW).map(|()| needed)
+    Ok(needed)
 }
 
 fn assert_whole(log: &mut Log, case: &str) {
@@ -240,4 +242,25 @@ fn a_truncation_that_finds_damage_keeps_the_open_transactions() {
     assert!(log.is_state_incomplete());
     repair(&mut log, &copy).unwrap();
     assert_eq!(log.first_undecided_offset(), Some(0));
+}
+
+#[test]
+fn the_work_of_a_repair_grows_with_the_number_of_lost_segments() {
+    let calls = |lost: usize| {
+        let (bench, mut log) = empty_log(four_batch_segments());
+        log.keep_inventory();
+        fill(&mut log, 4 * (lost + 2), 5);
+        let batch_at = |offset| log.read(offset, 1, true, ReadUpTo::LogEnd).unwrap().slice.to_vec().unwrap();
+        let copy: Vec<_> = (0..log.log_end()).step_by(5).map(|offset| (offset, batch_at(offset))).collect();
+        log.flush(NOW).unwrap();
+        let end = log.log_end();
+        log.close().unwrap();
+        (1..=lost as Offset).for_each(|at| bench.remove(&name(20 * at, "log")));
+        let mut log = bench.try_repairable(true, end).unwrap();
+        let before = bench.disk.calls();
+        assert_eq!(repair(&mut log, &copy).unwrap().len(), 4 * lost);
+        bench.disk.calls() - before
+    };
+    let (few, many) = (calls(10), calls(80));
+    assert!(many < 10 * few, "{few} calls for 10 segments, and {many} for 80");
 }

@@ -48,7 +48,7 @@ impl Running {
     }
 
     /// Reads the next object from the segment's files, which may have been truncated since the upload began.
-    fn next_object(&mut self) -> std::io::Result<Object> {
+    fn next_object(&mut self) -> Result<Object, ottla_log::Error> {
         let (files, _) = self.source.as_ref().expect("SIM: an upload has its files");
         self.objects_sent += 1;
         Ok(match self.objects_sent {

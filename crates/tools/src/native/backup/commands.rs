@@ -162,6 +162,12 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
     if form == OutputFormat::Text {
         print_lines("warning", status.warnings);
     }
+    if arguments.once && status.failed_topics > 0 {
+        let count = status.failed_topics;
+        return Err(format!(
+            "the restore point leaves out {count} topic(s); fix the cause, or leave them out with --exclude"
+        ));
+    }
     exit()
 }
 

@@ -109,7 +109,7 @@ struct RunOptions {
     /// Where to write: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, azure://CONTAINER/PREFIX or file:///FOLDER.
     #[arg(long, value_name = "URL")]
     to: String,
-    /// Stop at the first new restore point.
+    /// Stop at the first new restore point. Exits with status 1 if that leaves out a topic.
     #[arg(long)]
     once: bool,
     /// Copy the topics that match one of these comma-separated regular expressions. Defaults to all that do not begin with __.

@@ -1,6 +1,5 @@
 //! `ottla check`: has each broker read its replicas, one segment in each request, and compares their digests.
 
-use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -135,9 +134,10 @@ async fn check(arguments: &Arguments) -> Result<ExitCode, String> {
 async fn check_partition(cluster: &Cluster, partition: &Assigned, progress: &Arc<Progress>) -> Checked {
     let mut checked =
         Checked { topic: partition.topic.clone(), partition: partition.index, ..Checked::default() };
+    let mut compacted_end = 0;
     for _ in 0..ATTEMPTS {
         checked.problems.clear();
-        if attempt(cluster, partition, progress, &mut checked).await {
+        if attempt(cluster, partition, progress, &mut compacted_end, &mut checked).await {
             break;
         }
     }
@@ -145,10 +145,13 @@ async fn check_partition(cluster: &Cluster, partition: &Assigned, progress: &Arc
 }
 
 /// Checks and compares the replicas once. Returns whether the result is final.
+///
+/// Before `compacted_end`, an earlier attempt has found every replica whole, and one of them compacted or without records.
 async fn attempt(
     cluster: &Cluster,
     partition: &Assigned,
     progress: &Arc<Progress>,
+    compacted_end: &mut i64,
     checked: &mut Checked,
 ) -> bool {
     let mut states = Vec::new();
@@ -158,17 +161,19 @@ async fn attempt(
             Err(why) => checked.problems.push(format!("broker {broker} was not checked: {why}")),
         }
     }
-    let start = states.iter().map(|(_, state)| state.comparable_start).max().unwrap_or(0);
+    let start = states.iter().map(|(_, state)| state.comparable_start).fold(*compacted_end, i64::max);
     let range = start..states.iter().map(|(_, state)| state.high_watermark).min().unwrap_or(0).max(start);
     checked.compared = [range.start, range.end];
     let read = |(broker, _): &(i32, ReplicaCheck)| {
-        let (cluster, broker, request, range, progress) =
-            (cluster.clone(), *broker, partition.request(), range.clone(), progress.clone());
-        async move { (broker, read_replica(&cluster, broker, request, range, &progress).await) }
+        let (cluster, broker, mut request, progress) =
+            (cluster.clone(), *broker, partition.request(), progress.clone());
+        (request.offset, request.digest_start, request.digest_end) =
+            (Some(*compacted_end), range.start, range.end);
+        async move { (broker, read_replica(&cluster, broker, request, &progress).await) }
     };
     let mut replicas = states.iter().map(read).collect::<TaskSet<_>>().join_all().await;
     replicas.sort_unstable_by_key(|(broker, _)| *broker);
-    let (mut digests, mut is_final) = (Vec::new(), true);
+    let (mut digests, mut is_final, mut comparable_start) = (Vec::new(), true, range.start);
     for (broker, replica) in replicas {
         match replica {
             Err(why) => {
@@ -189,7 +194,11 @@ async fn attempt(
             }
             Ok(replica) => {
                 // Retention or compaction may have removed some of the batches before they were read.
-                is_final &= replica.state.comparable_start <= range.start;
+                comparable_start = comparable_start.max(replica.state.comparable_start);
+                // A replica that has copied compacted records does not know that. A single gap may be a loss.
+                if replica.gaps > 1 {
+                    comparable_start = comparable_start.max(replica.gaps_end);
+                }
                 digests.push((broker, replica.digest));
             }
         }
@@ -198,6 +207,14 @@ async fn attempt(
     if other.is_empty() {
         return is_final || digests.len() == states.len();
     }
+    if comparable_start > range.start && digests.len() == states.len() {
+        *compacted_end = comparable_start;
+        if comparable_start >= range.end {
+            checked.compared = [range.end; 2];
+            return true;
+        }
+    }
+    is_final &= comparable_start == range.start;
     let brokers = |of: Vec<&(i32, u64)>| of.into_iter().map(|(broker, _)| *broker).collect::<Vec<i32>>();
     let (same, other, range) = (brokers(same), brokers(other), offsets(range.start, range.end - 1));
     checked.problems.push(match is_final {
@@ -211,8 +228,11 @@ async fn attempt(
 }
 
 /// A replica after all its segments were read.
+#[derive(Default)]
 struct ReadReplica {
     digest: u64,
+    gaps: u64,
+    gaps_end: i64,
     problems: Vec<String>,
     state: ReplicaCheck,
 }
@@ -221,15 +241,15 @@ async fn read_replica(
     cluster: &Cluster,
     broker: i32,
     mut request: CheckRequest,
-    range: Range<i64>,
     progress: &Progress,
 ) -> Result<ReadReplica, String> {
-    let mut replica = ReadReplica { digest: 0, problems: Vec::new(), state: ReplicaCheck::default() };
-    (request.offset, request.digest_start, request.digest_end) = (Some(0), range.start, range.end);
+    let mut replica = ReadReplica::default();
     while request.offset.is_some() {
         replica.state = query(cluster, broker, &request).await?;
         progress.bytes.fetch_add(replica.state.checked_bytes, Ordering::Relaxed);
         replica.digest = replica.digest.wrapping_add(replica.state.digest);
+        replica.gaps += replica.state.gaps;
+        replica.gaps_end = replica.gaps_end.max(replica.state.gaps_end);
         replica.problems.extend(replica.state.problem.take());
         request.offset = replica.state.next_offset;
     }
