@@ -28,6 +28,9 @@ const RELEASE: &str = "4.4.0";
 /// Values of every message and version.
 const VALUES: usize = 50;
 
+/// Apache Kafka knows no field with this or a higher tag.
+const FIRST_OWN_TAG: u32 = 10_000;
+
 /// Differences that are shown.
 const SHOWN: usize = 40;
 
@@ -36,7 +39,12 @@ pub fn run() -> Result<()> {
     let jars = peers::install_release(RELEASE)?;
     let out = process::target().join("system-tests/wire");
     process::empty_dir(&out)?;
-    let families = schema::load()?;
+    let mut families = schema::load()?;
+    for message in families.iter_mut().flat_map(|(_, messages)| messages) {
+        for fields in message.structs.iter_mut().map(|it| &mut it.fields).chain([&mut message.fields]) {
+            fields.retain(|field| field.tag.is_none_or(|tag| tag < FIRST_OWN_TAG));
+        }
+    }
     let messages: Vec<&Message> = families.iter().flat_map(|(_, messages)| messages).collect();
     let vectors = out.join("vectors");
     let (groups, values) = write_vectors(&vectors, &messages)?;

@@ -11,12 +11,22 @@ use super::{EVENTS, TABLE};
 const BLOCK: u64 = 4096;
 const METADATA: &str = "__cluster_metadata";
 
-/// Which of several files of a kind is damaged.
+/// Which of several files, batches or entries is damaged.
 #[derive(Debug, Clone, Copy)]
 pub enum Place {
     First,
     Middle,
     Last,
+}
+
+impl Place {
+    pub fn among<T>(self, all: &[T]) -> Option<&T> {
+        match self {
+            Place::First => all.first(),
+            Place::Middle => all.get(all.len() / 2),
+            Place::Last => all.last(),
+        }
+    }
 }
 
 /// A kind of file: the topic in whose first partition it is, or none for the log directory, and the end of its name.
@@ -64,17 +74,18 @@ impl Kind {
     pub fn find(self, data: &Path) -> Result<PathBuf> {
         let Kind(topic, suffix, place) = self;
         let dir = topic.map_or(data.to_owned(), |topic| data.join(format!("{topic}-0")));
-        let mut files: Vec<PathBuf> = fs::read_dir(&dir)?.flatten().map(|entry| entry.path()).collect();
-        files.retain(|file| file.to_string_lossy().ends_with(suffix));
-        files.retain(|file| suffix != ".log" || fs::metadata(file).is_ok_and(|it| it.len() > 0));
-        files.sort();
-        let at = match place {
-            Place::First => 0,
-            Place::Middle => files.len() / 2,
-            Place::Last => files.len().saturating_sub(1),
-        };
-        files.get(at).cloned().with_context(|| format!("{} has no *{suffix}", dir.display()))
+        let file = place.among(&files_in(&dir, suffix)?).cloned();
+        file.with_context(|| format!("{} has no *{suffix}", dir.display()))
     }
+}
+
+/// Returns the files whose names end with `suffix` in order, without empty segments.
+pub fn files_in(dir: &Path, suffix: &str) -> Result<Vec<PathBuf>> {
+    let mut files: Vec<PathBuf> = fs::read_dir(dir)?.flatten().map(|entry| entry.path()).collect();
+    files.retain(|file| file.to_string_lossy().ends_with(suffix));
+    files.retain(|file| suffix != ".log" || fs::metadata(file).is_ok_and(|it| it.len() > 0));
+    files.sort();
+    Ok(files)
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -1,11 +1,13 @@
 //! `damage`: one fault in one file of a real node, as in Ganesan et al., "Redundancy Does Not Imply Fault Tolerance" (FAST 2017).
 //! No client may get a wrong result, and no operator may be needed.
 
+mod bits;
 mod faults;
 mod workload;
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -13,6 +15,7 @@ use crate::cluster::rig::{Program, Rig, TIMEOUT, wait_for};
 use crate::process::{self, scratch};
 use crate::server::System;
 use crate::tally::Tally;
+use bits::{Bit, READERS};
 use faults::{FAULTS, Fault, KINDS, Kind, Place};
 use workload::Workload;
 
@@ -20,6 +23,8 @@ const EVENTS: &str = "events";
 const TABLE: &str = "table";
 const TOPICS: [&str; 4] = [EVENTS, TABLE, "__consumer_offsets", "__transaction_state"];
 const MIDDLE_SEGMENT: Kind = Kind(Some(EVENTS), ".log", Place::Middle);
+/// A broker sends the bytes that it has appended within this time without verifying them again.
+const FRESH: Duration = Duration::from_millis(250);
 
 /// How the node ends before its file is damaged.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -34,18 +39,39 @@ pub fn run(tally: &mut Tally, _: System) {
         each_file("damage-files", |kind, case| (kind * 3 + 1) % 10 == case)
     });
     tally.check("files that change under a running leader are repaired", while_running);
+    changed_bits(tally, Bit(Place::First, Place::Last, 1));
     tally.check("three replicas that are damaged in different places repair each other", mutual);
     tally.check("after a crash of all nodes, the last leader has lost the end of its log", all_killed);
     tally.check("a single replica goes on after one command", without_a_copy);
 }
 
 /// `damage-every-file`: each kind of file gets each fault, after a controlled shutdown and after `kill -9`.
+/// Single bits change in more places than in `damage`.
 pub fn every_file(tally: &mut Tally, _: System) {
     for (index, kind) in KINDS.iter().enumerate() {
         tally.check(&format!("every fault in {kind:?}"), || {
             each_file("damage-every-file", |kind, _| kind == index)
         });
     }
+    changed_bits(tally, Bit(Place::First, Place::First, 9));
+    changed_bits(tally, Bit(Place::Middle, Place::Middle, 0));
+    changed_bits(tally, Bit(Place::Middle, Place::Last, 9));
+    changed_bits(tally, Bit(Place::Last, Place::First, 4));
+    changed_bits(tally, Bit(Place::Last, Place::Last, 7));
+}
+
+fn changed_bits(tally: &mut Tally, bit: Bit) {
+    for reader in READERS {
+        tally.check(&format!("{bit:?} of every field, and then {reader:?}"), || bits::run(reader, bit));
+    }
+}
+
+/// Returns a command of the binary that connects to `rig`.
+fn tool(rig: &Rig, words: &[&str]) -> Result<Command> {
+    let mut command = System::Ottla.program(words[0])?;
+    let flag = if words[0].starts_with("kafka-") { "--bootstrap-server" } else { "-b" };
+    command.args(&words[1..]).args([flag, &format!("127.0.0.1:{}", rig.node(1).port)]);
+    Ok(command)
 }
 
 struct Lab {
@@ -74,10 +100,7 @@ impl Lab {
     }
 
     fn command(&self, words: &[&str]) -> Result<Command> {
-        let mut command = System::Ottla.program(words[0])?;
-        let flag = if words[0].starts_with("kafka-") { "--bootstrap-server" } else { "-b" };
-        command.args(&words[1..]).args([flag, &format!("127.0.0.1:{}", self.rig.node(1).port)]);
-        Ok(command)
+        tool(&self.rig, words)
     }
 
     fn await_full_isr(&mut self) -> Result<()> {
@@ -170,6 +193,7 @@ fn while_running() -> Result<()> {
     {
         lab.verify()?;
         let data = lab.rig.nodes[lab.preferred_node(kind)?].data();
+        std::thread::sleep(FRESH);
         fault.inject(&kind.find(&data)?)?;
         lab.verify_and_check().with_context(|| format!("{kind:?}, {fault:?}"))?;
     }

@@ -15,12 +15,12 @@ const GROUP: &str = "readers";
 const TRANSACTIONAL_ID: &str = "writer";
 const KEYS: usize = 12;
 const OFFSET_FETCH: i16 = 9;
-/// The positions of a batch's CRC and of the attributes, with which the checked bytes begin.
-const CRC: std::ops::Range<usize> = 17..21;
-const TRANSACTIONAL: i16 = 0x10;
+/// The position of the byte of a batch's attributes that has the flags.
+const FLAGS: usize = 22;
+pub const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: u8 = 0x20;
 
-/// The records of each batch, by offset.
+/// Batches or their records, by offset.
 type Batches = BTreeMap<i64, Vec<u8>>;
 
 /// Everything that was acknowledged.
@@ -51,27 +51,34 @@ fn value(number: usize) -> Vec<u8> {
     format!("{number:08}").repeat(150).into_bytes()
 }
 
-/// Returns each batch of a topic by offset, and the first offsets of the aborted transactions. Like a consumer that checks CRCs,
-/// it fetches a damaged batch again.
-fn read(rig: &Rig, topic: &str) -> Result<(Batches, Vec<i64>)> {
+/// Returns each batch of a topic from `at` on by offset, and the first offsets of the aborted transactions. It checks no CRC.
+pub fn read(rig: &Rig, topic: &str, mut at: i64) -> Result<(Batches, Vec<i64>)> {
     let (mut batches, mut aborted) = (BTreeMap::new(), Vec::new());
-    let (mut at, end) = at_leader(rig, topic, |client| {
-        Ok((client.list_offset(topic, 0, EARLIEST)?, client.list_offset(topic, 0, LATEST)?))
-    })?;
+    let end = at_leader(rig, topic, |client| client.list_offset(topic, 0, LATEST))?;
     let options = ReadOptions { committed: true, wait_ms: 100, ..ReadOptions::DEFAULT };
-    let is_valid = |bytes: &[u8]| batch::crc32c(&bytes[CRC.end..]).to_be_bytes() == bytes[CRC];
     while at < end {
-        at = at_leader(rig, topic, |client| {
+        let data = at_leader(rig, topic, |client| {
             let data = client.read_partitions(options, topic, &[(0, at)])?.remove(0);
-            let valid: Vec<_> = data.batches().into_iter().take_while(|(.., it)| is_valid(it)).collect();
-            let next =
-                valid.last().with_context(|| format!("no valid batch at {at}, error {}", data.error))?.1;
-            let data_batches = valid.iter().filter(|(.., bytes)| bytes[CRC.end + 1] & CONTROL == 0);
-            batches.extend(data_batches.map(|(base, _, bytes)| (*base, bytes[BATCH_HEADER..].to_vec())));
-            aborted.extend(data.aborted.iter().filter(|first| (at..next).contains(first)));
-            Ok(next)
+            ensure!(!data.records.is_empty(), "no records at {at}, error {}", data.error);
+            Ok(data)
         })?;
+        let fetched = data.batches();
+        let next = fetched.last().map(|it| it.1).filter(|next| *next > at);
+        let next =
+            next.with_context(|| format!("the response for offset {at} of {topic} has no such batch"))?;
+        let data_batches = fetched.iter().filter(|(.., bytes)| bytes[FLAGS] & CONTROL == 0);
+        batches.extend(data_batches.map(|(base, _, bytes)| (*base, bytes.to_vec())));
+        aborted.extend(data.aborted.iter().filter(|first| (at..next).contains(first)));
+        at = next;
     }
+    Ok((batches, aborted))
+}
+
+/// Like [`read`], for the whole topic and without the batches' headers.
+fn read_records(rig: &Rig, topic: &str) -> Result<(Batches, Vec<i64>)> {
+    let start = at_leader(rig, topic, |client| client.list_offset(topic, 0, EARLIEST))?;
+    let (mut batches, aborted) = read(rig, topic, start)?;
+    batches.values_mut().for_each(|batch| drop(batch.drain(..BATCH_HEADER)));
     Ok((batches, aborted))
 }
 
@@ -133,7 +140,7 @@ impl Workload {
 
     /// Checks what the current leaders serve.
     pub fn verify(&mut self, rig: &Rig) -> Result<()> {
-        let (events, mut aborted) = read(rig, EVENTS)?;
+        let (events, mut aborted) = read_records(rig, EVENTS)?;
         let differing = self.events.iter().find(|(offset, records)| events.get(offset) != Some(records));
         ensure!(
             events == self.events,
@@ -146,7 +153,7 @@ impl Workload {
         ensure!(aborted == self.aborted, "the aborted transactions are {aborted:?}, not {:?}", self.aborted);
         let offset = at_leader(rig, EVENTS, |client| client.produce(EVENTS, &[0], &self.last.0))?;
         ensure!(offset == self.last.1, "a retry of the batch at {} was stored at {offset}", self.last.1);
-        let (table, _) = read(rig, TABLE)?;
+        let (table, _) = read_records(rig, TABLE)?;
         for (key, (offset, records)) in &self.table {
             ensure!(table.get(offset) == Some(records), "key {key} has lost its record at {offset}");
         }
