@@ -314,13 +314,15 @@ impl Slice {
     }
 
     /// Verifies the batches that have the first `len` bytes once more, because they may have left the page cache since.
+    /// Returns how many of the slice's bytes they cover, which is more than `len` if that ends inside a batch.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if one of them is damaged.
-    pub fn verify_again(&mut self, len: usize) -> Result<(), Error> {
+    pub fn verify_again(&mut self, len: usize) -> Result<usize, Error> {
         let (start, end) = (self.position, self.position + len.min(self.len()) as u32);
-        let Source::File(open, trust) = &mut self.source else { return Ok(()) };
-        let Some(expected) = &open.expected else { return Ok(()) };
+        let all = self.len();
+        let Source::File(open, trust) = &mut self.source else { return Ok(all) };
+        let Some(expected) = &open.expected else { return Ok(all) };
         with_buffer(|buffer| {
             let mut batches = open.batches(expected, trust.anchor).reading(VERIFY_CHUNK.min(len), buffer);
             let mut verified = Ok(());
@@ -330,7 +332,8 @@ impl Slice {
                 }
                 verified = batches.next().and_then(|batch| batch.map(drop).ok_or_else(|| open.truncated()));
             }
-            (batches.into_buffer(), verified)
+            let covered = all.min(batches.position().saturating_sub(start) as usize);
+            (batches.into_buffer(), verified.map(|()| covered))
         })
     }
 

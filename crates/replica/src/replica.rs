@@ -113,7 +113,7 @@ impl Replica {
     #[must_use]
     pub fn log_end_for_election(&self) -> Option<(Option<i32>, i64)> {
         let log = self.log.as_ref()?;
-        Some((log.epoch_at(log.log_end() - 1), log.log_end()))
+        Some((log.epoch_at(log.verified_end() - 1), log.verified_end()))
     }
 
     /// Returns the leader state if this replica is the leader.

@@ -160,10 +160,10 @@ impl Outbox {
         let bytes = self.retry.attempt(|retry| {
             let mut verified = 0;
             for part in &mut self.parts {
-                let len = part.len().min(MAX_WINDOW - verified);
+                let mut len = part.len().min(MAX_WINDOW - verified);
                 if let Part::File(slice) = part {
                     match nonblocking::verifying(slice, len, |slice| slice.verify_again(len)) {
-                        Ok(Ok(())) => {}
+                        Ok(Ok(covered)) => len = covered,
                         Ok(Err(error)) => return Err(io::Error::other(error)),
                         Err(obstacle) => {
                             retry.record(obstacle);
@@ -172,7 +172,7 @@ impl Outbox {
                     }
                 }
                 verified += len;
-                if verified == MAX_WINDOW {
+                if verified >= MAX_WINDOW {
                     break;
                 }
             }

@@ -263,11 +263,11 @@ pub(crate) fn probe(slice: &Slice, len: usize) -> Result<io::Result<()>, Obstacl
 }
 
 /// Runs a verification of a slice's first `len` bytes. If it misses the page cache, the miss covers the rest of them.
-pub(crate) fn verifying(
+pub(crate) fn verifying<T>(
     slice: &mut Slice,
     len: usize,
-    verify: impl FnOnce(&mut Slice) -> Result<(), ottla_log::Error>,
-) -> Result<Result<(), ottla_log::Error>, Obstacle> {
+    verify: impl FnOnce(&mut Slice) -> Result<T, ottla_log::Error>,
+) -> Result<Result<T, ottla_log::Error>, Obstacle> {
     match verify(slice) {
         Err(ottla_log::Error::Io { action, path, source }) => match source.downcast::<Obstacle>() {
             Ok(obstacle) => Err(obstacle.of_slice(slice, len)),

@@ -124,7 +124,9 @@ impl Writer {
             next = batch.next_offset();
             batches.push(Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) });
         }
-        self.log.append_as_leader(&LeaderAppend::from_client(coarse_time_ms(), 0), &batches)?;
+        // In a log that a broker has written, a lower epoch would look like damage.
+        let epoch = self.log.latest_epoch().unwrap_or(0);
+        self.log.append_as_leader(&LeaderAppend::from_client(coarse_time_ms(), epoch), &batches)?;
         // There are no replicas, so every record is committed.
         self.log.set_high_watermark(Offset::MAX);
         Ok(())

@@ -22,7 +22,7 @@ const UNKNOWN: &str = "unknown";
 /// One boundary file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Boundary {
-    /// The base offset of the segment after the boundary.
+    /// The base offset of the segment after the boundary, or the start of an unverified gap inside a segment.
     pub(super) base: Offset,
     /// The end offset of the segment before it, or `None` for a gap that recovery could not verify.
     pub(super) previous_end: Option<Offset>,
@@ -53,9 +53,14 @@ impl Log {
     /// after a restart until then.
     ///
     /// A gap before the last batch of a log that is not compacted counts too, after a crash. No later batch and no checkpoint
-    /// shows whether that batch's base offset is damaged.
+    /// shows whether that batch's base offset is damaged, so the [log end](Log::verified_end) cannot be trusted either.
     pub fn unverified_gap(&self) -> Option<Offset> {
         self.unverified_gap
+    }
+
+    /// Returns the log end offset, without a last batch whose base offset [may be damaged](Log::unverified_gap).
+    pub fn verified_end(&self) -> Offset {
+        self.unverified_gap.filter(|_| !self.config.compact).map_or(self.end, |gap| gap.min(self.end))
     }
 
     /// Accepts the log as it is: [`Log::unverified_gap`] returns `None` from here on. [`Log::confirm`] does this too.
@@ -71,7 +76,7 @@ impl Log {
     pub(super) fn record_boundary(&mut self, previous: usize, base: Offset) -> Result<(), Error> {
         // A roll that failed may have left one.
         let active = self.active().base;
-        self.remove_boundaries(|boundary| boundary.base > active)?;
+        self.remove_boundaries(|boundary| boundary.base > active && boundary.previous_end.is_some())?;
         // Without compaction, recovery treats every offset gap as lost data. The exception is a gap in the leader's
         // batches, which means that the topic was compacted earlier.
         if !self.config.compact && base == self.stored_end() {
@@ -82,7 +87,7 @@ impl Log {
         self.create_boundary(Boundary { base, previous_end: Some(end) })
     }
 
-    /// Records that the gap before the segment at `base` could not be verified.
+    /// Records that the gap before or at `base` could not be verified.
     pub(super) fn record_unverified_gap(&mut self, base: Offset) -> Result<(), Error> {
         let boundary = Boundary { base, previous_end: None };
         match self.create_boundary(boundary) {
@@ -104,20 +109,30 @@ impl Log {
         self.boundaries.iter().copied().find(|boundary| boundary.base == base)
     }
 
-    /// Runs after recovery: removes the boundary files that separate no two segments, and finds the first unverified gap.
+    /// Runs after recovery: removes the boundary files that describe nothing in the log, and finds the first unverified gap.
     pub(super) fn load_boundaries(&mut self) -> Result<(), Error> {
+        if let Some(gap) = self.unverified_gap
+            && !self.boundaries.contains(&Boundary { base: gap, previous_end: None })
+        {
+            self.record_unverified_gap(gap)?;
+        }
         if self.boundaries.is_empty() {
             return Ok(());
         }
         let bases: Vec<Offset> = self.segments[1..].iter().map(|segment| segment.base).collect();
-        let start = self.start;
-        self.remove_boundaries(|it| it.base <= start || bases.binary_search(&it.base).is_err())?;
+        let (start, end, is_compacted) = (self.start, self.end, self.config.compact);
+        let separates = |it: &Boundary| it.base > start && bases.binary_search(&it.base).is_ok();
+        let is_inside =
+            |it: &Boundary| it.previous_end.is_none() && !is_compacted && (start..end).contains(&it.base);
+        self.remove_boundaries(|it| !separates(it) && !is_inside(it))?;
         let unverified = self.boundaries.iter().filter(|boundary| boundary.previous_end.is_none());
-        if let Some(base) = unverified.map(|boundary| boundary.base).min() {
-            let previous = &self.segments[self.segment_at(base - 1)];
-            let end = previous.next_offset(previous.files(&self.dir, &self.path))?;
-            self.unverified_gap = Some(self.unverified_gap.map_or(end, |later| later.min(end)));
-        }
+        self.unverified_gap = match unverified.min_by_key(|boundary| boundary.base) {
+            Some(first) if separates(first) => {
+                let previous = &self.segments[self.segment_at(first.base - 1)];
+                Some(previous.next_offset(previous.files(&self.dir, &self.path))?)
+            }
+            first => first.map(|boundary| boundary.base),
+        };
         Ok(())
     }
 

@@ -204,11 +204,17 @@ impl State {
             return Ok(());
         };
         continuity.was_compacted |= is_compacted;
-        if data.has_gaps {
-            Ok(())
-        } else {
-            continuity.check(records, cursor.position.offset, data.log_start_offset)
+        let Position { offset, last_epoch } = cursor.position;
+        // A position with an epoch is the end of a batch, so a batch that begins before it has moved down.
+        if let Ok(Entry::Batch(first)) = Entry::parse(records)
+            && first.base_offset < offset
+            && offset <= first.last_offset()
+            && last_epoch.is_some()
+            && offset > data.log_start_offset
+        {
+            return Err(Jump(offset..first.base_offset));
         }
+        if data.has_gaps { Ok(()) } else { continuity.check(records, offset, data.log_start_offset) }
     }
 
     fn read(

@@ -216,7 +216,11 @@ fn a_damaged_batch_is_never_passed() {
 
 #[test]
 fn a_jump_in_the_offsets_is_passed_only_if_the_leader_vouches_for_it() {
-    let mut state = sought(None);
+    let mut state = State::new(&CaptureOptions::new(TopicFilter::default()));
+    let topic = SourceTopic::new(Uuid::from_u128(1), 1, 1, BTreeMap::new());
+    state.set_topics(&layouts(1, 5), Some(BTreeMap::from([("t".to_owned(), topic)])));
+    assert_eq!(events(&mut state), ["topics"]);
+    state.seek(&id(), None);
     let mut data = response(Some(BatchBuilder::new(512)), 1_000);
     assert!(matches!(handle(&mut state, &data, 0), NextStep::Pause(_)));
     assert!(state.obstacle().unwrap().contains("the offsets jump from 0 to 512"));
@@ -224,6 +228,16 @@ fn a_jump_in_the_offsets_is_passed_only_if_the_leader_vouches_for_it() {
     data.has_gaps = true;
     assert_eq!(handle(&mut state, &data, 0), NextStep::Fetch);
     assert_eq!(events(&mut state), ["batches 0..513"]);
+}
+
+#[test]
+fn a_batch_that_has_moved_down_is_refused() {
+    let mut state = sought(resume(11, 5));
+    let mut batch = BatchBuilder::new(10);
+    batch.append(&NewRecord::new(0, None, None));
+    assert!(matches!(handle(&mut state, &response(Some(batch), 20), 0), NextStep::Pause(_)));
+    assert!(state.obstacle().unwrap().contains("the offsets jump from 11 to 10"));
+    assert_eq!(events(&mut state), [""; 0]);
 }
 
 #[test]

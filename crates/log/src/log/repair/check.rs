@@ -123,12 +123,14 @@ impl Log {
         }
     }
 
-    /// Prepares the check of a suspect, unless its files have been deleted or replaced. If a reader has found one of them invalid,
-    /// the check has that problem without any step.
+    /// Prepares the check of a suspect, unless its files have been deleted or replaced. If a reader has found its batches
+    /// invalid, the check has that problem without any step.
     pub fn begin_check_of(&self, suspect: &Suspect) -> Option<SegmentCheck> {
         let mut check =
             Some(self.begin_check(suspect.base)).filter(|check| check.result.key == suspect.key)?;
         match &suspect.finding {
+            // The cleaner reads these indexes without the log's lock, so a truncation may have changed the one that it reports.
+            Finding::Invalid(FileKind::TxnIndex, _) => check = check.through_cache(),
             Finding::Invalid(kind, problem) if !check.result.was_damaged => {
                 check.result.kind = Some(*kind);
                 check.result.problem = Some(problem.clone());

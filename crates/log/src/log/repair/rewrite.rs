@@ -11,6 +11,7 @@ use ottla_records::Entry;
 use ottla_records::ids::{LeaderEpoch, Offset};
 
 use super::Log;
+use super::scan::is_bad_sector;
 use crate::dir::LogDir;
 use crate::epochs::{EpochEntry, epoch_at};
 use crate::error::Error;
@@ -287,9 +288,13 @@ impl Rewrite {
         if self.position < copy_end {
             let (file, position) = (part.file.clone(), u64::from(self.position));
             let mut bytes = vec![0; CHUNK.min(copy_end - self.position) as usize];
-            let read = self.open()?[0].read_at(&mut bytes, position);
-            if read.map_err(|source| Error::io("read", &file, source))? < bytes.len() {
-                return Err(Error::corrupt(&file, position, "the file has become shorter"));
+            match self.open()?[0].read_at(&mut bytes, position) {
+                Ok(read) if read == bytes.len() => {}
+                Ok(_) => return Err(Error::corrupt(&file, position, "the file has become shorter")),
+                Err(error) if is_bad_sector(&error) => {
+                    return Err(Error::corrupt(&file, position, error.to_string()));
+                }
+                Err(error) => return Err(Error::io("read", &file, error)),
             }
             self.position += bytes.len() as u32;
             return self.write(&bytes).map(|()| RewriteStep::Continue);

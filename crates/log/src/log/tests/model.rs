@@ -63,7 +63,9 @@ fn run(steps: Vec<Step>) {
         match step {
             Step::Append { batches, count } => {
                 for _ in 0..batches {
-                    append(now, &batch(count, NOW + model.end)).unwrap();
+                    let (leader, bytes) =
+                        (LeaderAppend::from_client(NOW, model.epoch), batch(count, NOW + model.end));
+                    now.append_as_leader(&leader, &[accepted(&bytes)]).unwrap();
                     model.records.extend((0..i64::from(count)).map(|n| (model.end + n, NOW + model.end + n)));
                     model.end += i64::from(count);
                 }

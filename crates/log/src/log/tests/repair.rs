@@ -229,6 +229,38 @@ fn deletions_and_truncations_are_no_damage() {
 }
 
 #[test]
+fn a_last_batch_that_has_moved_up_stays_in_doubt_across_restarts() {
+    // The last batch is the first or the third of its segment, and the first of the log or a later one.
+    for batches in [1, 3, 5, 7] {
+        let (bench, mut log) = empty_log(four_batch_segments());
+        log.keep_inventory();
+        fill(&mut log, batches, 5);
+        log.flush(NOW).unwrap();
+        let (gap, base) = (log.log_end() - 5, *bases(&log).last().unwrap());
+        let size = log.read(gap, 1, true, ReadUpTo::LogEnd).unwrap().slice.len();
+        drop(log);
+        bench.alter(&name(base, "log"), |bytes| {
+            let last = bytes.len() - size;
+            bytes[last + 6] ^= 2;
+        });
+        let mut recovery_point = 0;
+        for clean in [false, false, true, true] {
+            let mut log = bench.try_repairable(clean, recovery_point).unwrap();
+            assert_eq!((log.unverified_gap(), log.verified_end()), (Some(gap), gap), "{batches}, {clean}");
+            log.flush(NOW).unwrap();
+            recovery_point = log.log_end();
+            log.close().unwrap();
+        }
+        let mut log = bench.try_repairable(true, recovery_point).unwrap();
+        log.truncate_to(gap, NOW).unwrap();
+        log.accept_gaps().unwrap();
+        fill(&mut log, 1, 5);
+        drop(log);
+        assert_eq!(bench.try_repairable(false, 0).unwrap().unverified_gap(), None, "{batches}");
+    }
+}
+
+#[test]
 fn a_truncation_that_finds_damage_keeps_the_open_transactions() {
     let (bench, mut log) = empty_log(four_batch_segments());
     log.keep_inventory();

@@ -169,11 +169,12 @@ fn no_changed_bit_of_an_index_reaches_a_reader() {
 
 #[test]
 fn a_slice_that_changes_after_its_verification_fails_the_next_one() {
-    let Running { bench, log, suspects, .. } = Running::new();
+    let Running { bench, log, suspects, copy } = Running::new();
     let mut slice = log.read(0, 1 << 20, true, ReadUpTo::LogEnd).unwrap().slice;
     slice.advance(10);
     let len = slice.len();
-    slice.verify_again(len).unwrap();
+    assert_eq!(slice.verify_again(len).unwrap(), len);
+    assert_eq!(slice.verify_again(1).unwrap(), copy[0].1.len() - 10);
     bench.alter(&name(0, "log"), |bytes| *bytes.last_mut().unwrap() ^= 1);
     slice.verify_again(100).unwrap();
     assert!(matches!(slice.verify_again(len), Err(Error::Corrupt { .. })));
@@ -187,4 +188,18 @@ fn an_unverified_slice_gives_no_bytes() {
     assert!(slice.read_at(0, &mut [0]).is_err());
     slice.verify().unwrap();
     slice.read_at(0, &mut [0]).unwrap();
+}
+
+#[test]
+fn a_transaction_index_that_a_truncation_changes_under_the_cleaner_is_not_damaged() {
+    let Running { mut log, suspects, .. } = Running::new();
+    let segment = log.segments.last().unwrap();
+    let (index, base, key) = (segment.aborted.clone(), segment.base, segment.key);
+    log.truncate_to(log.log_end() - 1, NOW).unwrap();
+    let segment = log.segments.last().unwrap();
+    assert_eq!((segment.base, segment.key), (base, key));
+    assert!(index.collect(segment.files(&log.dir, &log.path), 0, Offset::MAX, &mut Vec::new()).is_err());
+    let mut check = log.begin_check_of(&suspects.lock().pop().unwrap()).unwrap();
+    while check.step().unwrap() {}
+    assert!(!log.take_problem(check.result()));
 }
