@@ -84,7 +84,11 @@ pub fn run(reader: Reader, bit: Bit) -> Result<()> {
     }
     let copy = match reader {
         Reader::Consumer => None,
-        Reader::Compaction => topics.iter().try_for_each(|topic| topic.compact(&lab.rig)).map(|()| None)?,
+        Reader::Compaction => {
+            let (mut client, no_lag) = (lab.rig.node(1).client()?, [("min.compaction.lag.ms", "0")]);
+            topics.iter().try_for_each(|it| client.set_configs(Resource::Topic, &it.name, &no_lag))?;
+            topics.iter().try_for_each(|topic| topic.await_compaction(&lab.rig)).map(|()| None)?
+        }
         Reader::NewReplica => topics.iter().try_for_each(|it| it.move_to_node_3(&lab.rig)).map(|()| None)?,
         Reader::Backup | Reader::Mirror => Some(copy(&lab.rig, reader)?),
     };
@@ -193,9 +197,8 @@ impl Topic {
         Ok(file.write_all_at(&[bytes[position] ^ (1 << (bit % 8))], position as u64)?)
     }
 
-    /// Lets compaction run, until node 1 has no aborted value in a rolled segment and leads again.
-    fn compact(&self, rig: &Rig) -> Result<()> {
-        rig.node(1).client()?.set_configs(Resource::Topic, &self.name, &[("min.compaction.lag.ms", "0")])?;
+    /// Waits until node 1 has no aborted value in a rolled segment and leads again.
+    fn await_compaction(&self, rig: &Rig) -> Result<()> {
         wait_for("the compaction", || {
             for segment in self.files(rig, ".log")?.iter().rev().skip(2) {
                 let has_aborted = fs::read(segment)?.windows(ABORTED.len()).any(|it| it == ABORTED);
