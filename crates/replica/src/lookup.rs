@@ -107,6 +107,7 @@ impl Replica {
         }
         let leader_epoch = self.leader_epoch;
         let epoch_start = self.leader().map_or(0, |leader| leader.epoch_start());
+        let has_successor = self.leader().is_some_and(|leader| leader.isr().len() > 1);
         let Some(log) = &mut self.log else { return Err(ErrorCode::UnknownTopicOrPartition.into()) };
         // Right after an election, the high watermark may lag behind the one that the previous leader
         // reported, and offsets must not go backwards (KIP-207). The check ignores the last stable offset,
@@ -129,6 +130,10 @@ impl Replica {
                 return Ok(Some(FoundOffset { offset: end, timestamp_ms: -1, leader_epoch }));
             }
             OffsetSpec::Tiered => return Ok(None),
+            // A damaged batch may have any timestamp. The last in-sync replica does its best with the others.
+            OffsetSpec::MaxTimestamp | OffsetSpec::At(_) if log.is_damaged() && has_successor => {
+                return Err(ErrorCode::KafkaStorageError.into());
+            }
             OffsetSpec::MaxTimestamp => log.max_timestamp(&mut decompressor),
             OffsetSpec::At(timestamp_ms) => log.offset_for_timestamp(timestamp_ms, &mut decompressor),
         };
