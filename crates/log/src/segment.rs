@@ -391,6 +391,25 @@ impl Segment {
         Ok(largest)
     }
 
+    /// Returns whether a batch after the one that the time index names last has a larger timestamp. Usually there is no such batch
+    /// to read.
+    pub(crate) fn has_unindexed_timestamp(&mut self, files: SegmentFiles<'_>) -> Result<bool, Error> {
+        if self.size == 0 {
+            return Ok(false);
+        }
+        let (indexed, named) = self.max_timestamp(files)?;
+        let file = files.file(FileKind::Log)?;
+        let mut heads = Heads::new(files, &*file, self.floor(files, named)?, self.size);
+        loop {
+            match heads.next() {
+                Ok(Some(head)) if head.max_timestamp > indexed => return Ok(true),
+                Ok(Some(_)) => {}
+                Ok(None) | Err(Error::Corrupt { .. }) => return Ok(false),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
     /// Fails if the time index does not end with the largest timestamp of some batches. Reads them only the first time.
     pub(crate) fn check_time_index(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         if !self.is_time_index_checked && self.size > 0 && self.damage.is_none() {

@@ -31,8 +31,9 @@ pub(super) struct Listing {
 /// What is known about a listed segment. A damaged one keeps its `Durable` entry too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Listed {
-    /// `segment-BASE-END-SIZE.deleted`: it has `size` bytes, and the recovery point has reached the next segment at `end`.
-    Durable { end: Offset, size: u32 },
+    /// `segment-BASE-END-SIZE-TIMES.deleted`: it has `size` bytes, its time index has at least `times` entries, and the recovery
+    /// point has reached the next segment at `end`. A `times` of 0 is left out.
+    Durable { end: Offset, size: u32, times: u32 },
     /// `segment-BASE-damaged.deleted`: it has holes, which every start must find again.
     Damaged,
     /// `segment-BASE-replacing.deleted`: it is one of several segments that must all come from the same replica.
@@ -46,8 +47,13 @@ impl Listing {
             "damaged" => Listed::Damaged,
             "replacing" => Listed::Replacing,
             _ => {
-                let (end, size) = rest.split_once('-')?;
-                Listed::Durable { end: end.parse().ok()?, size: size.parse().ok()? }
+                let (end, sizes) = rest.split_once('-')?;
+                let (size, times) = sizes.split_once('-').unwrap_or((sizes, "0"));
+                Listed::Durable {
+                    end: end.parse().ok()?,
+                    size: size.parse().ok()?,
+                    times: times.parse().ok()?,
+                }
             }
         };
         Some(Listing { base: base.parse().ok()?, state }).filter(|listing| listing.file_name() == name)
@@ -56,7 +62,8 @@ impl Listing {
     pub(super) fn file_name(self) -> String {
         let base = self.base;
         match self.state {
-            Listed::Durable { end, size } => format!("{PREFIX}{base}-{end}-{size}{SUFFIX}"),
+            Listed::Durable { end, size, times: 0 } => format!("{PREFIX}{base}-{end}-{size}{SUFFIX}"),
+            Listed::Durable { end, size, times } => format!("{PREFIX}{base}-{end}-{size}-{times}{SUFFIX}"),
             Listed::Damaged => format!("{PREFIX}{base}-damaged{SUFFIX}"),
             Listed::Replacing => format!("{PREFIX}{base}-replacing{SUFFIX}"),
         }
@@ -78,8 +85,13 @@ pub(super) struct Inventory {
 impl Inventory {
     /// Returns the entries of the segment at `base`.
     pub(super) fn of(&self, base: Offset) -> impl Iterator<Item = Listing> {
-        let first = Listing { base, state: Listed::Durable { end: Offset::MIN, size: 0 } };
+        let first = Listing { base, state: Listed::Durable { end: Offset::MIN, size: 0, times: 0 } };
         self.listings.range(first..=Listing { base, state: Listed::Replacing }).copied()
+    }
+
+    /// Returns whether the time index of the segment at `base` had more than `entries` entries.
+    pub(super) fn had_more_times(&self, base: Offset, entries: u32) -> bool {
+        self.of(base).any(|listing| matches!(listing.state, Listed::Durable { times, .. } if times > entries))
     }
 
     /// Returns the size that the segment at `base` should have, if it is known.
@@ -101,7 +113,7 @@ impl Log {
     pub(super) fn full_inventory(&self) -> impl Iterator<Item = Listing> {
         self.segments.windows(2).map(|pair| Listing {
             base: pair[0].base,
-            state: Listed::Durable { end: pair[1].base, size: pair[0].size },
+            state: Listed::Durable { end: pair[1].base, size: pair[0].size, times: pair[0].times.written() },
         })
     }
 

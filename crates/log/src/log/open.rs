@@ -615,12 +615,8 @@ impl Log {
         let Some(last) = self.segments.last() else { return Ok(None) };
         let files = last.files(&self.dir, &self.path);
         match last.tail(files) {
-            // A closed log ends at its recovery point and its last snapshot, so the last batch has moved up.
-            Ok((end, true))
-                if end > options.recovery_point && self.snapshots.last() == Some(&options.recovery_point) =>
-            {
-                let reason = format!("it ends at offset {end} instead of {}", options.recovery_point);
-                Err(files.corrupt(FileKind::Log, last.size.into(), reason))
+            Ok((end, true)) => {
+                Log::check_closed_end(&self.snapshots, (files, last.size), end, options).map(|()| Some(end))
             }
             Err(Error::Corrupt { .. }) => {
                 let at = self.segments.len() - 1;

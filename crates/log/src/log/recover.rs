@@ -9,7 +9,7 @@ use super::damage::{InvalidBatch, has_blank_sector};
 use super::open::{LoadReport, OpenOptions, Repair};
 use crate::dir::RemovalReason;
 use crate::error::Error;
-use crate::index::{FileKind, Index, OffsetEntry};
+use crate::index::{FileKind, Index, OffsetEntry, SegmentFiles};
 use crate::producers::Producers;
 use crate::verify::{Bounds, Flaw, base_offset, is_stray};
 use crate::walk::{Batches, Found};
@@ -36,7 +36,14 @@ impl Log {
             let transactions = transaction_indexes.contains(&segment.base);
             let invalid = segment.load_indexes(files, transactions, !options.clean || at + 1 < trusted)?;
             let suspect = segment.damage.as_ref().map(|_| "the segment is damaged");
-            if let Some(reason) = suspect.or(invalid).or_else(|| self.broken_seal(at)) {
+            // Timestamps need not rise, so a shortened time index can look complete. Retention would then delete new records.
+            let has_lost_times = suspect.or(invalid).is_none()
+                && match at + 1 == trusted && options.clean {
+                    true => segment.has_unindexed_timestamp(files)?,
+                    false => self.inventory.had_more_times(segment.base, segment.times.written()),
+                };
+            let short = has_lost_times.then_some("the time index has lost entries");
+            if let Some(reason) = suspect.or(invalid).or(short).or_else(|| self.broken_seal(at)) {
                 let file = files.path_of(FileKind::Log);
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
                 let recovered = self.rebuild_indexes(at, options, report)?;
@@ -90,6 +97,22 @@ impl Log {
             }
         }
         Ok(producers)
+    }
+
+    /// Fails if the last batch, which follows a gap and ends at offset `end`, has moved up since a clean shutdown. That leaves the
+    /// recovery point and the last snapshot at the log end offset.
+    pub(super) fn check_closed_end(
+        snapshots: &[Offset],
+        (files, size): (SegmentFiles<'_>, u32),
+        end: Offset,
+        options: &OpenOptions,
+    ) -> Result<(), Error> {
+        if options.clean && end > options.recovery_point && snapshots.last() == Some(&options.recovery_point)
+        {
+            let reason = format!("it ends at offset {end} instead of {}", options.recovery_point);
+            return Err(files.corrupt(FileKind::Log, size.into(), reason));
+        }
+        Ok(())
     }
 
     /// Rebuilds the indexes of a segment below the recovery point, and returns the producer state at its end.
@@ -299,6 +322,9 @@ impl Log {
         }
         let valid_end = replay.end();
         let mut producers = replay.finish(valid_end);
+        if is_last && last_gap.is_some() {
+            Log::check_closed_end(&self.snapshots, (files, segment.size), valid_end, options)?;
+        }
         if !is_trusted && segment.size > 0 {
             let is_expected =
                 config.compact || valid_end <= options.recovery_point || segment.damage.is_some();

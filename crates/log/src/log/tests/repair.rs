@@ -261,6 +261,47 @@ fn a_last_batch_that_has_moved_up_stays_in_doubt_across_restarts() {
 }
 
 #[test]
+fn a_last_batch_that_has_moved_up_since_a_clean_shutdown_is_a_hole() {
+    for index_interval_bytes in [1, 1 << 20] {
+        let (bench, mut log) = empty_log(LogConfig { index_interval_bytes, ..LogConfig::default() });
+        log.keep_inventory();
+        let coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
+        log.append_as_leader(&coordinator, &[accepted(&transactional(7, 0, 0, 4))]).unwrap();
+        end_transaction(&mut log, 7, false);
+        fill(&mut log, 2, 5);
+        let size = log.read(10, 1, true, ReadUpTo::LogEnd).unwrap().slice.len();
+        log.flush(NOW).unwrap();
+        log.close().unwrap();
+        bench.alter(&name(0, "log"), |bytes| {
+            let last = bytes.len() - size;
+            bytes[last + 6] ^= 1;
+        });
+        let log = bench.try_repairable(true, 15).unwrap();
+        assert_eq!((log.log_end(), holes(&log).last().map(|hole| hole.end)), (15, Some(15)));
+    }
+}
+
+#[test]
+fn a_shortened_time_index_is_rebuilt_although_the_timestamps_fall_again() {
+    for is_rolled in [false, true] {
+        let (bench, mut log) = empty_log(LogConfig { index_interval_bytes: 1, ..LogConfig::default() });
+        log.keep_inventory();
+        for age in [900, 800, 0, 1_000, 1_000, 1_000] {
+            append(&mut log, &batch(1, NOW - age)).unwrap();
+        }
+        if is_rolled {
+            log.roll(NOW).unwrap();
+        }
+        log.flush(NOW).unwrap();
+        log.close().unwrap();
+        bench.alter(&name(0, "timeindex"), |bytes| bytes.truncate(12));
+        let mut log = bench.try_repairable(true, 6).unwrap();
+        let found = log.offset_for_timestamp(NOW, &mut Decompressor::new()).unwrap();
+        assert_eq!(found.map(|found| found.offset), Some(2), "{is_rolled}");
+    }
+}
+
+#[test]
 fn a_truncation_that_finds_damage_keeps_the_open_transactions() {
     let (bench, mut log) = empty_log(four_batch_segments());
     log.keep_inventory();
