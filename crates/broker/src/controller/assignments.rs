@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_controller::{DamagedLog, LocalBroker};
+use ottla_log::PartitionDir;
 use ottla_metadata::Image;
 use ottla_metadata::image::directory::LOST;
 use ottla_protocol::ErrorCode;
@@ -39,8 +41,16 @@ pub(super) fn missing(
         return None;
     }
     let directory_of = |&(topic, index): &Replica| {
-        let partition = manager.partitions().by_id(topic, index)?;
-        let is_withdrawn = partition.is_withdrawn(image.topics.by_id(topic)?.partition(index)?);
+        let topic = image.topics.by_id(topic)?;
+        let state = topic.partition(index)?;
+        let Some(partition) = manager.partitions().by_id(topic.id, index) else {
+            // A log that failed to open before the broker had registered could not be reported then.
+            let name = PartitionDir::current(&*topic.name, index);
+            let is_damaged = manager.dirs().iter().any(|dir| dir.is_damaged(&name));
+            return (is_damaged && LocalBroker::damaged_log(own, state) == DamagedLog::ReportLost)
+                .then_some(LOST);
+        };
+        let is_withdrawn = partition.is_withdrawn(state);
         Some(if is_withdrawn { LOST } else { manager.dirs()[partition.recorded_dir()].id() })
     };
     let recorded = |&(topic, index): &Replica| image.topics.by_id(topic)?.partition(index)?.directory(own);

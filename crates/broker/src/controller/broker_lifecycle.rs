@@ -159,9 +159,10 @@ impl ControllerHost {
     /// Reports the log directories of the replicas that were opened before this broker registered.
     fn report_directories(&self) {
         let manager = &self.replicas;
-        let all = manager.partitions().all();
-        let replicas = all.iter().map(|partition| (partition.topic_id(), partition.index()));
-        if let Some(request) = assignments::missing(manager, &manager.image(), replicas) {
+        let (image, own) = (manager.image(), manager.node_id());
+        let local = image.partitions().filter(|(.., partition)| partition.replicas.contains(&own));
+        let replicas = local.map(|(topic, index, _)| (topic.id, index));
+        if let Some(request) = assignments::missing(manager, &image, replicas) {
             assignments::send_in_background(&self.channel, request);
         }
     }
