@@ -66,6 +66,10 @@ impl Connections {
         matches!(self.links.get(&id), Some(Link::Awaiting { until, .. }) if *until <= now)
     }
 
+    pub(crate) fn is_awaited(&self, id: i32) -> bool {
+        matches!(self.links.get(&id), Some(Link::Awaiting { .. }))
+    }
+
     pub(crate) fn is_backing_off(&self, id: i32, now: Millis) -> bool {
         matches!(self.links.get(&id), Some(Link::BackingOff { until }) if *until > now)
     }

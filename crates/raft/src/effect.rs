@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla_base::ids::{LeaderEpoch, Offset};
 
-use crate::{Destination, ReplicaKey, Request, Response, SnapshotId, VoterSet};
+use crate::{Destination, HostPort, ReplicaKey, Request, Response, Rival, SnapshotId, VoterSet};
 
 /// The caller's id for an inbound request. It comes back exactly once, in [`Effect::Reply`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -264,6 +264,19 @@ pub enum Notice {
         silent_ms: i64,
         /// The leader's epoch.
         epoch: LeaderEpoch,
+    },
+    /// A leader's log has another history, so this node does not follow it.
+    #[error("node {} at {} leads another quorum: its log differs from this node's at offset {}", .0.id, .0.at, .0.offset)]
+    Rival(Rival),
+    /// The leader has not reached a voter at the address that it advertises.
+    #[error(
+        "failed to reach voter {voter} at {at}, which it advertises; keeping its stored address, and counting it as unavailable"
+    )]
+    AddressUnreachable {
+        /// The voter's id.
+        voter: i32,
+        /// The address.
+        at: HostPort,
     },
     /// A voter set in the log violates invariant 8.
     #[error("voter set at offset {offset} shares no majority with the one before it")]

@@ -25,6 +25,8 @@ pub enum Fault {
     FencedLeaderEpoch = 74,
     /// The sender's epoch is ahead of ours.
     UnknownLeaderEpoch = 75,
+    /// The sender is a leader or a candidate of another quorum.
+    InconsistentVoterSet = 94,
     /// No such snapshot.
     SnapshotNotFound = 98,
     /// No such position in the snapshot.
@@ -53,7 +55,7 @@ impl Fault {
     /// Converts a Kafka error code. Codes that Raft does not use become [`Fault::Other`].
     pub fn from_code(code: i16) -> Fault {
         use Fault::*;
-        const KNOWN: [Fault; 16] = [
+        const KNOWN: [Fault; 17] = [
             None,
             UnknownServerError,
             NotLeaderOrFollower,
@@ -64,6 +66,7 @@ impl Fault {
             InvalidRequest,
             FencedLeaderEpoch,
             UnknownLeaderEpoch,
+            InconsistentVoterSet,
             SnapshotNotFound,
             PositionOutOfRange,
             InconsistentClusterId,
@@ -93,6 +96,7 @@ pub(crate) fn error_name(code: i16) -> String {
         Fault::InvalidRequest => "INVALID_REQUEST",
         Fault::FencedLeaderEpoch => "FENCED_LEADER_EPOCH",
         Fault::UnknownLeaderEpoch => "UNKNOWN_LEADER_EPOCH",
+        Fault::InconsistentVoterSet => "INCONSISTENT_VOTER_SET",
         Fault::SnapshotNotFound => "SNAPSHOT_NOT_FOUND",
         Fault::PositionOutOfRange => "POSITION_OUT_OF_RANGE",
         Fault::InconsistentClusterId => "INCONSISTENT_CLUSTER_ID",

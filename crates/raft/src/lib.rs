@@ -20,6 +20,7 @@
 //! The caller owns the log. The node keeps only a [`LogView`]: the start and end offsets, epochs and
 //! snapshots. [`invariants`] lists the numbered rules that it asserts.
 
+mod comparison;
 mod config;
 mod connections;
 pub mod effect;
@@ -30,7 +31,9 @@ mod log_view;
 pub mod message;
 mod node;
 mod outcome;
+mod recovery;
 mod response;
+mod rivals;
 pub mod role;
 mod serve;
 mod transition;
@@ -46,6 +49,8 @@ pub use log_view::{EpochEnd, LogView, SnapshotId, Validity};
 pub use message::{BatchMeta, Request, Response};
 pub use node::Node;
 pub use outcome::{NotLeader, Proposed, RestoreError, Restored, SnapshotContent, UpgradeError};
+pub use recovery::RECOVERY_EPOCHS;
+pub use rivals::Rival;
 pub use role::Role;
 pub use voters::{Endpoints, HostPort, ReplicaKey, VersionRange, Voter, VoterSet};
 

@@ -95,6 +95,26 @@ impl LogView {
         }
     }
 
+    /// Returns the epoch of the record before `end`, if the log or a snapshot ends there or has it.
+    pub fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
+        let in_log = self.epochs.iter().rfind(|(_, start)| *start < end).map(|(epoch, _)| *epoch);
+        let in_snapshot =
+            || self.snapshots.keys().find(|id| id.end_offset == end && end > 0).map(|id| id.epoch);
+        in_log.filter(|_| self.start < end && end <= self.end).or_else(in_snapshot)
+    }
+
+    /// Checks that a snapshot has what precedes the log.
+    ///
+    /// # Errors
+    /// [`RestoreError::MissingSnapshot`](crate::RestoreError::MissingSnapshot).
+    pub fn check_snapshot(&self) -> Result<(), crate::RestoreError> {
+        let latest = self.latest_snapshot();
+        if self.start > 0 && latest.is_none_or(|id| id.end_offset < self.start) {
+            return Err(crate::RestoreError::MissingSnapshot { start: self.start, latest });
+        }
+        Ok(())
+    }
+
     /// Newest snapshot.
     pub fn latest_snapshot(&self) -> Option<SnapshotId> {
         self.snapshots.last_key_value().map(|(id, _)| *id)

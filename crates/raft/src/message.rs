@@ -180,6 +180,8 @@ pub struct BatchMeta {
     pub len: usize,
     /// Control records with their offsets; empty for data.
     pub control: Vec<(Offset, Control)>,
+    /// Whether the local log has a batch with other bytes at this offset. It matters only for the first batch of a response.
+    pub conflicts: bool,
 }
 
 /// FetchSnapshot (59).

@@ -1,6 +1,6 @@
 //! The Raft state machine of one replica of the metadata log.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use ottla_base::ids::{LeaderEpoch, Offset};
@@ -9,10 +9,12 @@ use ottla_base::random::Random;
 use crate::connections::Connections;
 use crate::message::Leader as LeaderInfo;
 use crate::outcome::{NotLeader, Proposed, RestoreError, Restored, SnapshotContent};
-use crate::role::Role;
+use crate::rivals::Rivals;
+use crate::role::{Role, SentFetch};
 use crate::{
-    Append, Body, Config, Control, Destination, Effect, Election, Endpoints, History, LeaderAndEpoch,
-    LogView, Millis, NEVER, Notice, ReadId, ReplicaKey, Request, SnapshotId, VoterSet, invariants,
+    Append, Body, Config, Control, Destination, Effect, Election, Endpoints, History, HostPort,
+    LeaderAndEpoch, LogView, Millis, NEVER, Notice, ReadId, ReplicaKey, Request, SnapshotId, VoterSet,
+    invariants,
 };
 
 /// One replica of the metadata log as a state machine (Kafka's `KafkaRaftClient`). The [crate
@@ -26,7 +28,17 @@ pub struct Node {
     pub(crate) log: LogView,
     voters: History<VoterSet>,
     kraft_versions: History<i16>,
+    electorates: History<Vec<i32>>,
+    /// See [`Restored::committed`].
+    committed_before: Offset,
+    /// The last leader whose log was found to continue this node's, and its epoch.
+    pub(crate) trusted: Option<(i32, LeaderEpoch)>,
+    pub(crate) rivals: Rivals,
     pub(crate) connections: Connections,
+    pub(crate) last_fetch: Option<SentFetch>,
+    /// For each voter, how many of its possible addresses have failed since there was a leader.
+    pub(crate) detours: BTreeMap<i32, usize>,
+    pub(crate) misaddressed: BTreeSet<i32>,
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) correlation: u64,
@@ -74,14 +86,11 @@ impl Node {
         seed: u64,
         is_abstaining: bool,
     ) -> Result<Node, RestoreError> {
-        let Restored { election, log, voters, kraft_versions } = restored;
+        let Restored { election, log, voters, kraft_versions, electorates, committed } = restored;
         if config.directory_id.is_nil() {
             return Err(RestoreError::NoDirectoryId);
         }
-        let latest = log.latest_snapshot();
-        if log.start() > 0 && latest.is_none_or(|id| id.end_offset < log.start()) {
-            return Err(RestoreError::MissingSnapshot { start: log.start(), latest });
-        }
+        log.check_snapshot()?;
         let mut node = Node {
             connections: Connections::new(&config),
             random: Random::new(seed),
@@ -90,6 +99,13 @@ impl Node {
             log,
             voters,
             kraft_versions,
+            electorates,
+            committed_before: committed,
+            trusted: None,
+            rivals: Rivals::default(),
+            last_fetch: None,
+            detours: BTreeMap::new(),
+            misaddressed: BTreeSet::new(),
             high_watermark: None,
             effects: VecDeque::new(),
             correlation: 0,
@@ -191,6 +207,7 @@ impl Node {
         self.log.add_snapshot(id, size);
         self.voters.truncate_before(id.end_offset - 1);
         self.kraft_versions.truncate_before(id.end_offset - 1);
+        self.electorates.truncate_before(id.end_offset - 1);
     }
 
     /// Records a new log start offset. A snapshot must cover the deleted records.
@@ -222,14 +239,29 @@ impl Node {
         self.role.leader(self.config.node_id)
     }
 
+    /// Like [`Node::leader`], but without a leader whose log has yet to be compared with this node's.
+    pub fn trusted_leader(&self) -> Option<i32> {
+        match &self.role {
+            Role::Leader(_) | Role::Resigned(_) => self.leader(),
+            _ => self
+                .leader()
+                .filter(|leader| self.log.end() == 0 || self.trusted == Some((*leader, self.epoch))),
+        }
+    }
+
+    /// Returns the voters at whose addresses another node has responded, since there was a leader.
+    pub fn misaddressed_voters(&self) -> &BTreeSet<i32> {
+        &self.misaddressed
+    }
+
     /// Returns whether this node is the leader.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Returns whether this node is in the latest voter set.
+    /// Returns whether this node is in the latest voter set, and able to vote.
     pub fn is_voter(&self) -> bool {
-        self.voters().contains(&self.config.key())
+        self.config.can_become_voter && self.voters().contains(&self.config.key())
     }
 
     /// Returns the latest voter set. A set takes effect when it is appended, before it is committed.
@@ -260,6 +292,12 @@ impl Node {
     /// Everything before this is committed, as far as this node knows.
     pub fn high_watermark(&self) -> Option<Offset> {
         self.high_watermark
+    }
+
+    /// Returns the offset below which the log is known to be committed, also from before the start.
+    pub fn committed(&self) -> Offset {
+        let in_snapshot = self.log.latest_snapshot().map_or(0, |id| id.end_offset);
+        self.high_watermark.unwrap_or(0).max(self.committed_before).max(in_snapshot)
     }
 
     /// The log as this node sees it.
@@ -295,11 +333,18 @@ impl Node {
         let unsettled =
             self.voters_offset().is_some_and(|set| self.high_watermark.is_none_or(|hw| hw <= set));
         let was_voter = self.voters.previous().is_some_and(|before| before.contains(&self.config.key()));
-        self.is_voter() || (unsettled && was_voter)
+        self.is_voter() || (unsettled && was_voter && self.config.can_become_voter)
+    }
+
+    /// Returns whether only this node's configuration makes it a voter: the last leader of its log had other static voters. With
+    /// others like it, it could otherwise form a second majority.
+    pub fn is_unknown_to_quorum(&self) -> bool {
+        let is_unlisted = |voters: &Vec<i32>| !voters.contains(&self.config.node_id);
+        self.is_voter() && self.voters.last().is_none() && self.electorates.last().is_some_and(is_unlisted)
     }
 
     pub(crate) fn is_only_voter(&self) -> bool {
-        self.voters().is_only(&self.config.key())
+        self.is_voter() && self.voters().len() == 1
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -313,7 +358,7 @@ impl Node {
     /// Returns whether a flush is needed. Voters and potential voters must flush before they report an
     /// offset; brokers need not.
     pub(crate) fn is_flush_owed(&self) -> bool {
-        self.log.flushed() < self.log.end() && (self.config.can_become_voter || self.is_voter())
+        self.log.flushed() < self.log.end() && self.config.can_become_voter
     }
 
     pub(crate) fn notice(&mut self, notice: Notice) {
@@ -353,11 +398,14 @@ impl Node {
     pub(crate) fn apply_control<'a>(&mut self, records: impl Iterator<Item = (Offset, &'a Control)>) {
         for (offset, record) in records {
             match record {
-                Control::LeaderChange { .. } => {}
+                Control::LeaderChange { voters, .. } => self.electorates.add(offset, voters.clone()),
                 Control::KraftVersion(version) => self.kraft_versions.add(offset, *version),
                 Control::Voters(voters) => {
                     let known = self.voters.last_offset().is_some_and(|set| set >= 0);
-                    if known && !self.voters().overlaps(voters) {
+                    // Only a recovery elects a leader with voters that the log does not have yet.
+                    let is_recovery =
+                        self.electorates.last().is_some_and(|ids| voters.ids().eq(ids.iter().copied()));
+                    if known && !is_recovery && !self.voters().overlaps(voters) {
                         self.effects.push_back(Effect::Notice(Notice::VotersDoNotOverlap { offset }));
                     }
                     self.voters.add(offset, voters.clone());
@@ -373,6 +421,7 @@ impl Node {
         self.log.truncate(to);
         self.voters.truncate_from(to);
         self.kraft_versions.truncate_from(to);
+        self.electorates.truncate_from(to);
         self.flush = None;
         self.effects.push_back(Effect::Truncate { to });
     }
@@ -384,6 +433,7 @@ impl Node {
         self.flush = None;
         self.voters.clear();
         self.kraft_versions.clear();
+        self.electorates.clear();
         if let Some(voters) = content.voters {
             self.voters.add(id.end_offset - 1, voters);
         }
@@ -420,6 +470,14 @@ impl Node {
         (true, wake)
     }
 
+    /// Sends a request that does not wait for the others to that peer, and outlasts a change of role. Returns its correlation id.
+    pub(crate) fn send_aside(&mut self, at: HostPort, request: Request) -> u64 {
+        self.correlation += 1;
+        let (to, correlation) = (Destination { id: -1, at }, self.correlation);
+        self.effects.push_back(Effect::Send { to, correlation, request });
+        correlation
+    }
+
     pub(crate) fn send_to_voter(&mut self, now: Millis, voter: i32, request: Request) -> Millis {
         let endpoints: Endpoints = self.voters().endpoints(voter);
         let Some(at) = endpoints.get(&self.config.listener).cloned() else { return NEVER };
@@ -446,7 +504,7 @@ impl Node {
                 Role::Follower(_) => self.drive_follower(now),
                 Role::Resigned(_) => self.drive_resigned(now),
             };
-            self.wake_at = wake;
+            self.wake_at = wake.min(self.drive_inquiries(now));
             if self.transitions == before {
                 return;
             }

@@ -15,6 +15,10 @@ pub struct Restored {
     pub voters: History<VoterSet>,
     /// KRAFT_VERSION likewise.
     pub kraft_versions: History<i16>,
+    /// The voter ids of the LeaderChange records likewise.
+    pub electorates: History<Vec<i32>>,
+    /// An offset below which the log is committed, or 0. The node follows no leader that lacks those records.
+    pub committed: Offset,
 }
 
 /// The state on disk is inconsistent.

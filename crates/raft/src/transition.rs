@@ -13,7 +13,8 @@ use crate::role::{
 };
 use crate::watermark::Progress;
 use crate::{
-    Body, Control, Effect, Election, Endpoints, Fault, LeaderAndEpoch, Millis, NEVER, ReplicaKey, invariants,
+    Body, Control, Effect, Election, Endpoints, Fault, HostPort, LeaderAndEpoch, Millis, NEVER, ReplicaKey,
+    invariants,
 };
 
 impl Node {
@@ -33,7 +34,7 @@ impl Node {
             self.role = Role::Resigned(Resigned { unacknowledged, successors: Vec::new(), election_at });
         } else if (voted.is_some_and(|voted| voted.covers(&local)) || leader == Some(local.id))
             && self.is_voter()
-            && !self.is_abstaining
+            && self.may_vote()
         {
             let tally = Tally::new(self.voters(), local.id);
             self.role = Role::Candidate(Candidate { tally, election_at });
@@ -95,6 +96,8 @@ impl Node {
             has_fetched: false,
             has_updated_leader: false,
             download: None,
+            verified_at: None,
+            comparison: None,
         })
     }
 
@@ -135,13 +138,13 @@ impl Node {
         }
     }
 
-    fn announce_leader(&mut self) {
+    pub(crate) fn announce_leader(&mut self) {
         let epoch_start = match &self.role {
             Role::Leader(role) => Some(role.epoch_start),
             _ => None,
         };
         // A resigned leader has no successor yet, but the state machine must already see no leader.
-        let leader = if matches!(self.role, Role::Resigned(_)) { None } else { self.leader() };
+        let leader = if matches!(self.role, Role::Resigned(_)) { None } else { self.trusted_leader() };
         let current = LeaderAndEpoch { leader, epoch: self.epoch, epoch_start };
         if current != self.announced {
             self.announced = current;
@@ -156,7 +159,11 @@ impl Node {
             Role::Candidate(role) => Some(role.election_at),
             Role::Resigned(role) => Some(role.election_at),
             // The voter set may be outdated, so leave time to fetch from the bootstrap servers.
-            Role::Prospective(role) if now >= role.election_at && self.has_other_bootstrap_server() => None,
+            Role::Prospective(role)
+                if now >= role.election_at && self.other_bootstrap_servers().next().is_some() =>
+            {
+                None
+            }
             Role::Prospective(role) if !role.tally.is_lost() => Some(role.election_at),
             _ => None,
         };
@@ -173,11 +180,11 @@ impl Node {
         self.enter(epoch, Role::Unattached(Unattached { leader, voted, election_at }), true);
     }
 
-    /// Whether a bootstrap server has an address that is not in the voter set, so that no pre-vote reaches it.
-    fn has_other_bootstrap_server(&self) -> bool {
+    /// Returns the bootstrap servers whose addresses are not in the voter set.
+    pub(crate) fn other_bootstrap_servers(&self) -> impl Iterator<Item = &HostPort> {
         let is_voter =
             |at| self.voters().iter().any(|voter| voter.endpoints.get(&self.config.listener) == Some(at));
-        !self.config.bootstrap.iter().all(is_voter)
+        self.config.bootstrap.iter().filter(move |at| !is_voter(*at))
     }
 
     /// Becomes a follower of a leader whose endpoints are known.
@@ -200,7 +207,7 @@ impl Node {
         // restart.
         let leader = self.leader().filter(|leader| *leader != self.config.node_id);
         let voted = self.role.voted(self.key());
-        if self.is_abstaining {
+        if !self.may_vote() || self.is_unknown_to_quorum() {
             let election_at = self.election_deadline(now);
             return self.enter(
                 self.epoch,
@@ -260,18 +267,27 @@ impl Node {
             volatile_voters,
             upgrading: None,
             resign_requested: false,
+            address_checks: Default::default(),
             parked: Vec::new(),
             reads: Reads::default(),
         };
         self.enter(self.epoch, Role::Leader(Box::new(leader)), true);
+        self.leader_found();
         let mut first = vec![Control::LeaderChange { leader: local, voters: set.ids().collect(), granting }];
         // Write the voter set if it exists only in the bootstrap checkpoint, or if the leader's own entry is
-        // outdated.
-        if self.kraft_version() >= 1 && (self.voters_offset() == Some(-1) || set.needs_update(&own)) {
+        // outdated. A new address is checked first if other voters depend on it.
+        let is_due = set.needs_update(&own) && (set.len() == 1 || self.new_address_of(&own).is_none());
+        if self.kraft_version() >= 1 && (self.voters_offset() == Some(-1) || is_due) {
             first.push(Control::KraftVersion(self.kraft_version()));
-            first.push(Control::Voters(set.with_updated(own).unwrap_or(set)));
+            first.push(Control::Voters(set.with_updated(own).filter(|_| is_due).unwrap_or(set)));
         }
         self.append(now, Body::Control(first));
+    }
+
+    /// Forgets what kept the voters from electing a leader.
+    pub(crate) fn leader_found(&mut self) {
+        self.detours.clear();
+        self.misaddressed.clear();
     }
 
     /// Resigns without changing the epoch. Nothing is persisted: `quorum-state` still names this node as the

@@ -48,6 +48,12 @@ impl HostPort {
     }
 }
 
+impl std::fmt::Display for HostPort {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
 /// Addresses of one node by listener name. Names are kept in upper case, as Kafka compares them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Endpoints(BTreeMap<String, HostPort>);

@@ -1,13 +1,19 @@
 //! Responses to Vote, BeginQuorumEpoch and EndQuorumEpoch.
 
 use super::CommonOutcome;
-use crate::Millis;
 use crate::message::{EpochResponse, VoteResponse};
 use crate::node::Node;
 use crate::role::Role;
+use crate::{Fault, Millis};
 
 impl Node {
     pub(super) fn handle_vote_response(&mut self, now: Millis, peer: i32, vote: VoteResponse) -> bool {
+        if vote.error == Fault::InvalidVoterKey {
+            if !self.detours.contains_key(&peer) {
+                self.misaddressed.insert(peer);
+            }
+            self.vote_undelivered(peer);
+        }
         match self.handle_common_response(now, peer, vote.error, &vote.leader) {
             CommonOutcome::Done(succeeded) => return succeeded,
             CommonOutcome::Continue if !vote.error.is_none() => return self.unexpected(peer, vote.error),

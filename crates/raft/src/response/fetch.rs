@@ -4,22 +4,16 @@ use ottla_base::ids::Offset;
 use ottla_base::mutant;
 
 use super::CommonOutcome;
+use crate::comparison::Verdict;
 use crate::message::{FetchResponse, Leader};
 use crate::node::Node;
-use crate::role::{Download, Role};
-use crate::{Effect, Endpoints, EpochEnd, Millis, Notice, SnapshotId};
+use crate::role::{Download, Follower, Role};
+use crate::{Effect, Endpoints, EpochEnd, HostPort, Millis, Notice, Rival, SnapshotId};
 
 impl Node {
     pub(super) fn handle_fetch_response(&mut self, now: Millis, peer: i32, fetch: FetchResponse) -> bool {
-        let outcome = self.handle_common_response(now, peer, fetch.error, &fetch.leader);
-        self.correct_leader_address(peer, &fetch.leader);
-        match outcome {
-            CommonOutcome::Done(succeeded) => return succeeded,
-            CommonOutcome::Continue if !fetch.error.is_none() => return self.unexpected(peer, fetch.error),
-            CommonOutcome::Continue => {}
-        }
-        if !matches!(self.role, Role::Follower(_)) {
-            return true;
+        if let CommonOutcome::Done(succeeded) = self.check_fetch_response(now, peer, &fetch) {
+            return succeeded;
         }
         let succeeded = if let Some(theirs) = fetch.diverging {
             self.truncate_diverging(theirs)
@@ -34,6 +28,62 @@ impl Node {
             self.fetch_succeeded(now);
         }
         succeeded
+    }
+
+    /// Returns [`CommonOutcome::Continue`] for a successful response of the leader that this node follows.
+    fn check_fetch_response(&mut self, now: Millis, peer: i32, fetch: &FetchResponse) -> CommonOutcome {
+        let outcome = self.handle_common_response(now, peer, fetch.error, &fetch.leader);
+        self.correct_leader_address(peer, &fetch.leader);
+        match outcome {
+            CommonOutcome::Continue if !fetch.error.is_none() => {
+                CommonOutcome::Done(self.unexpected(peer, fetch.error))
+            }
+            CommonOutcome::Continue if !matches!(self.role, Role::Follower(_)) => CommonOutcome::Done(true),
+            // An epoch has two leaders only if there are two quorums.
+            CommonOutcome::Continue if fetch.leader.id.is_some_and(|id| Some(id) != self.leader()) => {
+                self.rivals.suspect.clone_from(&fetch.leader.at);
+                CommonOutcome::Done(false)
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Takes the response to a fetch that [compares the logs](crate::comparison).
+    pub(super) fn handle_comparison_response(
+        &mut self,
+        now: Millis,
+        peer: i32,
+        at: &HostPort,
+        fetch: &FetchResponse,
+    ) -> bool {
+        if let CommonOutcome::Done(succeeded) = self.check_fetch_response(now, peer, fetch) {
+            return succeeded;
+        }
+        // There is no comparison if this response has only just named the leader.
+        let Role::Follower(Follower { leader, comparison: Some(mut comparison), .. }) = self.role else {
+            return true;
+        };
+        let (verdict, timeout) = (comparison.step(self, fetch), self.config.fetch_timeout_ms);
+        if let Role::Follower(role) = &mut self.role {
+            role.comparison = Some(comparison);
+            role.fetch_until = now + timeout;
+        }
+        match verdict {
+            Verdict::Open | Verdict::Outdated => {}
+            Verdict::Continues => self.leader_verified(at.clone()),
+            Verdict::Differs(offset) => self.found_rival(now, Rival { id: leader, at: at.clone(), offset }),
+        }
+        true
+    }
+
+    /// Records that the leader has responded at this address, and that its log continues this node's.
+    pub(super) fn leader_verified(&mut self, at: HostPort) {
+        let Role::Follower(role) = &mut self.role else { return };
+        role.verified_at = Some(at);
+        role.comparison = None;
+        self.trusted = Some((role.leader, self.epoch));
+        self.leader_found();
+        self.announce_leader();
     }
 
     /// Takes the leader's address from a bootstrap server, which is queried only when the known address fails.
@@ -65,6 +115,16 @@ impl Node {
         let reached = leader_watermark.min(self.log.end());
         // A leader has a high watermark only once it covers everything that was committed before.
         self.is_abstaining &= leader_watermark < 0 || reached < leader_watermark;
+        // The sooner the leader checks a new address, the sooner a wrong one shows in its description of the quorum.
+        if reached == leader_watermark
+            && reached >= 0
+            && self.high_watermark.is_none()
+            && self.kraft_version() >= 1
+            && self.is_voter()
+            && let Role::Follower(role) = &mut self.role
+        {
+            role.update_voter_at = Millis::MIN;
+        }
         if reached >= 0 && self.high_watermark.is_none_or(|known| reached > known) {
             self.set_high_watermark(reached);
         }
@@ -78,9 +138,8 @@ impl Node {
         if mutant::is("truncate-too-little") {
             to = (to + 1).min(self.log.end());
         }
-        if let Some(high_watermark) = self.high_watermark
-            && (to < high_watermark || theirs.end_offset < high_watermark)
-        {
+        let high_watermark = self.committed();
+        if to.min(theirs.end_offset) < high_watermark {
             // The leader lacks committed records. Do not discard them here too.
             let to = to.min(theirs.end_offset);
             self.notice(Notice::TruncationBelowWatermark { to, high_watermark });
@@ -143,7 +202,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{Config, Election, Fault, History, HostPort, LogView, Request, Response, Restored, VoterSet};
+    use crate::{Config, Election, Fault, LogView, Request, Response, Restored, VoterSet};
 
     const OLD_PORT: u16 = 9003;
     const NEW_PORT: u16 = 9103;
@@ -164,8 +223,7 @@ mod tests {
         let restored = Restored {
             election: Some(election),
             log: LogView::new(0, 0, Vec::new(), None),
-            voters: History::default(),
-            kraft_versions: History::default(),
+            ..Restored::default()
         };
         Node::new(config, restored, 0, 1).unwrap()
     }

@@ -24,11 +24,26 @@ impl Node {
         if let Some(peer) = self.connections.expected_from(correlation) {
             let confirms = matches!(&response, Some(Response::BeginQuorumEpoch(begun))
                 if begun.error.is_none() && begun.leader.epoch == self.epoch);
-            let succeeded = self.dispatch_response(now, peer, response);
+            let (fetch, transitions) =
+                (self.last_fetch.take_if(|it| it.correlation == correlation), self.transitions);
+            let succeeded = match (&fetch, response) {
+                (Some(sent), Some(Response::Fetch(response))) if sent.is_comparison => {
+                    self.handle_comparison_response(now, peer, &sent.at, &response)
+                }
+                (_, response) => self.dispatch_response(now, peer, response),
+            };
+            if let Some(sent) =
+                fetch.filter(|it| succeeded && !it.is_comparison && transitions == self.transitions)
+            {
+                self.leader_verified(sent.at);
+            }
             self.connections.complete_request(correlation, succeeded, now);
             if confirms {
                 self.leadership_confirmed(peer, correlation);
             }
+        } else {
+            self.handle_inquiry_response(now, correlation, response.as_ref());
+            self.handle_address_response(now, correlation, response.as_ref());
         }
         self.drive(now);
     }
@@ -36,6 +51,7 @@ impl Node {
     fn dispatch_response(&mut self, now: Millis, peer: i32, response: Option<Response>) -> bool {
         match response {
             None => {
+                self.vote_undelivered(peer);
                 self.handle_api_versions_response(now, peer, None);
                 false
             }
@@ -63,7 +79,10 @@ impl Node {
                 true
             }
             Fault::BrokerNotAvailable => false,
-            fault => self.unexpected(peer, fault),
+            fault => {
+                self.vote_undelivered(peer);
+                self.unexpected(peer, fault)
+            }
         }
     }
 
@@ -80,11 +99,21 @@ impl Node {
         error: Fault,
         leader: &Leader,
     ) -> CommonOutcome {
+        // The peer has heard of a leader with this node's id from another quorum. Its vote still counts.
+        let is_mistaken = (leader.id, leader.epoch) == (Some(self.config.node_id), self.epoch)
+            && self.leader() != leader.id;
+        let leader = if is_mistaken { &Leader { id: None, epoch: leader.epoch, at: None } } else { leader };
         let endpoints = match (leader.id, &leader.at) {
             (Some(_), Some(at)) => Endpoints::single(&self.config.listener, at.clone()),
             (Some(id), None) => self.voters().endpoints(id),
             (None, _) => Endpoints::empty(),
         };
+        if self.is_rival(peer) || leader.id.is_some_and(|id| self.is_rival(id)) {
+            return CommonOutcome::Done(false);
+        }
+        if error == Fault::UnknownLeaderEpoch && leader.id.is_some() {
+            self.rivals.suspect = endpoints.get(&self.config.listener).cloned();
+        }
         if leader.epoch < self.epoch || error == Fault::UnknownLeaderEpoch {
             return CommonOutcome::Done(error.is_none());
         }
@@ -96,7 +125,8 @@ impl Node {
             role => matches!(role, Role::Unattached(_)),
         };
         let finds_address = lacks_address && !endpoints.is_empty();
-        let finds_leader = leader.id.is_some() && (self.leader().is_none() || finds_address);
+        let is_other = leader.id != self.leader() && !self.has_proven_leader();
+        let finds_leader = leader.id.is_some() && (is_other || finds_address);
         if has_newer_view || finds_leader {
             return match self.adopt(now, leader.id, leader.epoch, endpoints) {
                 Ok(_) if !has_newer_view && error.is_none() => CommonOutcome::Continue,

@@ -3,7 +3,7 @@
 use crate::message::VoteRequest;
 use crate::node::Node;
 use crate::role::{Role, Tally};
-use crate::{Millis, NEVER, Request};
+use crate::{Destination, Millis, NEVER, ReplicaKey, Request};
 
 /// A candidate's state (Kafka's `CandidateState`).
 #[derive(Clone, Debug)]
@@ -44,8 +44,32 @@ impl Node {
                 end_offset: self.log.end(),
                 pre_vote,
             };
-            wake = wake.min(self.send_to_voter(now, voter.id, Request::Vote(request)));
+            let Some(to) = self.vote_destination(voter) else { continue };
+            wake = wake.min(self.try_send(now, to, |_| Request::Vote(request)).1);
         }
         wake
+    }
+
+    /// Returns where to send a voter's Vote request: to its stored address, and after each failure to the next bootstrap server.
+    /// Only a leader can store new addresses, so a quorum whose voters have all moved could otherwise never elect one. The request
+    /// has the voter's directory id, so no other node grants it.
+    fn vote_destination(&self, voter: ReplicaKey) -> Option<Destination> {
+        let listener = &self.config.listener;
+        let stored = self.voters().get(voter.id)?.endpoints.get(listener);
+        let others = self.config.bootstrap.iter().filter(|at| {
+            voter.directory.is_some()
+                && Some(*at) != stored
+                && Some(*at) != self.config.endpoints.get(listener)
+        });
+        let addresses: Vec<_> = stored.into_iter().chain(others).collect();
+        let failures = self.detours.get(&voter.id).copied().unwrap_or(0);
+        Some(Destination { id: voter.id, at: addresses[failures.checked_rem(addresses.len())?].clone() })
+    }
+
+    /// Records that a Vote request has not reached the voter.
+    pub(crate) fn vote_undelivered(&mut self, voter: i32) {
+        if matches!(self.role, Role::Prospective(_) | Role::Candidate(_)) {
+            *self.detours.entry(voter).or_default() += 1;
+        }
     }
 }

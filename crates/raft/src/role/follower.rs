@@ -1,11 +1,12 @@
 //! Follower: fetches from a known leader. A voter starts an election when its fetch timeout expires.
 
+use crate::comparison::Comparison;
 use crate::message::{
     AddVoterRequest, FetchRequest, FetchSnapshotRequest, RemoveVoterRequest, UpdateVoterRequest,
 };
 use crate::node::Node;
 use crate::role::Role;
-use crate::{Destination, Endpoints, Millis, NEVER, ReplicaKey, Request, SnapshotId};
+use crate::{Destination, Endpoints, HostPort, Millis, NEVER, ReplicaKey, Request, SnapshotId};
 
 /// The stagger between two voters' early elections: enough for a pre-vote and a vote, including their disk
 /// writes.
@@ -41,6 +42,19 @@ pub struct Follower {
     pub has_updated_leader: bool,
     /// Snapshot being fetched.
     pub download: Option<Download>,
+    /// The address of the last fetch, if that succeeded. After any other outcome, another process may be listening there, so the
+    /// logs are compared again.
+    pub(crate) verified_at: Option<HostPort>,
+    pub(crate) comparison: Option<Comparison>,
+}
+
+/// The last Fetch or FetchSnapshot request of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct SentFetch {
+    pub(crate) correlation: u64,
+    pub(crate) at: HostPort,
+    /// Whether it only compares the logs.
+    pub(crate) is_comparison: bool,
 }
 
 impl Node {
@@ -181,7 +195,28 @@ impl Node {
         if let Some(until) = self.connections.in_flight_until(now) {
             return until;
         }
-        let (_, wake) = self.try_send(now, leader, Node::fetch_request);
+        self.send_fetch(now, leader, Node::fetch_request)
+    }
+
+    /// Sends `request`, or first compares the logs. Returns when to try again.
+    fn send_fetch(&mut self, now: Millis, to: Destination, request: fn(&Node) -> Request) -> Millis {
+        let ready = self.connections.ready_at(to.id);
+        if ready > now {
+            return ready;
+        }
+        let (at, fresh) = (to.at.clone(), Comparison::new(self, self.epoch));
+        let comparison = match &mut self.role {
+            _ if self.log.end() == 0 => None,
+            Role::Follower(role) => match role.verified_at.take_if(|it| *it == at) {
+                Some(_) if now < role.fetch_until => None,
+                _ => Some(*role.comparison.get_or_insert(fresh)),
+            },
+            _ => Some(fresh),
+        };
+        let (_, wake) =
+            self.try_send(now, to, |node| comparison.map_or_else(|| request(node), |it| it.request(node)));
+        self.last_fetch =
+            Some(SentFetch { correlation: self.correlation, at, is_comparison: comparison.is_some() });
         wake
     }
 
@@ -196,9 +231,15 @@ impl Node {
             Some(Destination { id: voter.key.id, at: voter.endpoints.get(listener)?.clone() })
         });
         match self.connections.bootstrap_server(now, &mut self.random, known) {
-            Ok(server) => self.try_send(now, server, Node::plain_fetch_request).1,
+            Ok(server) => self.send_fetch(now, server, Node::plain_fetch_request),
             Err(wake) => wake,
         }
+    }
+
+    /// Returns the key in this node's fetches. A broker leaves out a directory id that would make it count as a voter.
+    fn fetcher_key(&self) -> ReplicaKey {
+        let is_listed = self.voters().contains(&self.key()) && !self.is_voter();
+        ReplicaKey { directory: self.key().directory.filter(|_| !is_listed), ..self.key() }
     }
 
     fn fetch_request(&self) -> Request {
@@ -207,7 +248,7 @@ impl Node {
         };
         Request::FetchSnapshot(FetchSnapshotRequest {
             cluster_id: Some(self.config.cluster_id.clone()),
-            replica: self.config.key(),
+            replica: self.fetcher_key(),
             epoch: self.epoch,
             snapshot: download.id,
             position: download.position as i64,
@@ -218,7 +259,7 @@ impl Node {
     fn plain_fetch_request(&self) -> Request {
         Request::Fetch(FetchRequest {
             cluster_id: Some(self.config.cluster_id.clone()),
-            replica: self.config.key(),
+            replica: self.fetcher_key(),
             epoch: self.epoch,
             offset: self.log.end(),
             last_epoch: self.log.last_epoch(),

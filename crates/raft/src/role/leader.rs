@@ -7,6 +7,7 @@ use ottla_base::mutant;
 
 use crate::message::{BeginEpochRequest, FetchRequest};
 use crate::node::Node;
+use crate::role::addresses::AddressCheck;
 use crate::role::{Reads, Role};
 use crate::watermark::{Progress, majority_offset};
 use crate::{Effect, Endpoints, Millis, NEVER, Notice, ReplicaKey, Request, RequestId, VoterSet, invariants};
@@ -85,6 +86,7 @@ pub struct Leader {
     pub upgrading: Option<i16>,
     /// Whether to resign at the next poll.
     pub resign_requested: bool,
+    pub(crate) address_checks: BTreeMap<i32, AddressCheck>,
     pub(crate) parked: Vec<ParkedFetch>,
     pub(crate) reads: Reads,
 }
@@ -188,7 +190,7 @@ impl Node {
         }
         self.complete_parked_fetches(now, |parked| parked.until <= now);
         self.expire_changes(now);
-        wake = wake.min(self.drive_reads(now));
+        wake = wake.min(self.drive_reads(now)).min(self.drive_address_checks(now));
         let Role::Leader(role) = &self.role else { return now };
         wake = role.parked.iter().map(|parked| parked.until).fold(wake, Millis::min);
         wake = role.adding.iter().map(|adding| adding.until).fold(wake, Millis::min);

@@ -1,6 +1,7 @@
 //! The six Raft roles. Each file has a role's state and its timer handling. "Observer" is not a role: it is
 //! any node outside the voter set.
 
+mod addresses;
 mod candidate;
 mod follower;
 mod leader;
@@ -12,8 +13,8 @@ mod tally;
 mod unattached;
 
 pub use candidate::Candidate;
-pub(crate) use follower::EARLY_STEP_MS;
 pub use follower::{Download, Follower};
+pub(crate) use follower::{EARLY_STEP_MS, SentFetch};
 pub use leader::{Adding, Leader, ParkedFetch, Removing};
 pub use prospective::Prospective;
 pub(crate) use reads::Reads;

@@ -28,6 +28,11 @@ impl Node {
             return self.send_vote_requests(now, &tally, true).min(self.stop_deadline());
         }
         if now >= election_at {
+            for voter in tally.unrecorded_voters() {
+                if self.connections.is_awaited(voter.id) {
+                    self.vote_undelivered(voter.id);
+                }
+            }
             self.lose_pre_vote(now);
             return now;
         }

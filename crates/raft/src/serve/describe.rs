@@ -22,6 +22,8 @@ impl Node {
             observers: Vec::new(),
             now,
         };
+        // Such a voter fetches, but could not take part in an election.
+        let unreachable: Vec<i32> = self.unreachable_voters().collect();
         let Role::Leader(role) = &mut self.role else { return response };
         role.forget_silent_observers(now, local);
         let info = |progress: &Progress| {
@@ -31,7 +33,11 @@ impl Node {
                 key: progress.key,
                 end_offset: if own { end } else { progress.end_offset.unwrap_or(-1) },
                 last_fetch: if own { Some(now) } else { progress.last_fetch },
-                last_caught_up: if own { Some(now) } else { progress.last_caught_up },
+                last_caught_up: if own {
+                    Some(now)
+                } else {
+                    progress.last_caught_up.filter(|_| !unreachable.contains(&progress.key.id))
+                },
                 endpoints: progress.endpoints.clone(),
             }
         };

@@ -9,8 +9,8 @@ use crate::{Effect, Endpoints, Fault, Millis, ReplicaKey, RequestId, Response, i
 
 impl Node {
     pub(super) fn serve_vote(&mut self, now: Millis, request: RequestId, listener: &str, vote: VoteRequest) {
-        if self.is_other_cluster(&vote.cluster_id) {
-            return self.reply(request, Response::Refused(Fault::InconsistentClusterId));
+        if let Some(fault) = self.refusal(&vote.cluster_id, vote.candidate.id) {
+            return self.reply(request, Response::Refused(fault));
         }
         let (error, granted) = match self.evaluate_vote(now, &vote) {
             Ok(granted) => (Fault::None, granted),
@@ -30,15 +30,19 @@ impl Node {
             Fault::None => {}
             fault => return Err(fault),
         }
+        let was_alone = self.leads_alone();
         if vote.epoch > self.epoch {
             self.become_unattached(now, vote.epoch, None);
+            if was_alone {
+                self.become_prospective(now);
+            }
         }
         if !self.is_addressed_here(&vote.voter) {
             return Err(Fault::InvalidVoterKey);
         }
         let up_to_date = self.log.is_behind_or_equal(vote.last_epoch, vote.end_offset);
         let up_to_date = up_to_date || mutant::is("vote-for-stale-log");
-        let is_free = now >= self.free_to_vote_at() && !self.is_abstaining;
+        let is_free = now >= self.free_to_vote_at() && self.may_vote();
         let mut granted = is_free && self.role.grants(&vote.candidate, up_to_date, vote.pre_vote);
         granted |= mutant::is("vote-twice") && up_to_date && self.leader().is_none();
         if granted && !vote.pre_vote {
@@ -71,6 +75,16 @@ impl Node {
         }
     }
 
+    /// Returns whether this node leads as the only voter. No other node can then be elected in its quorum.
+    fn leads_alone(&self) -> bool {
+        self.is_leader() && self.is_only_voter()
+    }
+
+    fn leader_refusal(&self, cluster_id: &Option<String>, leader: i32) -> Option<Fault> {
+        let is_foreign = self.leads_alone() && leader != self.config.node_id;
+        self.refusal(cluster_id, leader).or(is_foreign.then_some(Fault::InconsistentVoterSet))
+    }
+
     /// Returns the endpoints from the leader's request, or those in the voter set if it had none.
     fn addresses(&self, leader: i32, given: Endpoints) -> Endpoints {
         if given.is_empty() { self.voters().endpoints(leader) } else { given }
@@ -83,8 +97,11 @@ impl Node {
         listener: &str,
         begin: BeginEpochRequest,
     ) {
-        if self.is_other_cluster(&begin.cluster_id) {
-            return self.reply(request, Response::Refused(Fault::InconsistentClusterId));
+        if let Some(fault) = self.leader_refusal(&begin.cluster_id, begin.leader_id) {
+            if fault == Fault::InconsistentVoterSet {
+                self.rivals.suspect = begin.endpoints.get(&self.config.listener).cloned();
+            }
+            return self.reply(request, Response::Refused(fault));
         }
         let mut error = self.check_voter_request(begin.leader_id, begin.epoch);
         if error.is_none() {
@@ -106,8 +123,8 @@ impl Node {
         listener: &str,
         end: EndEpochRequest,
     ) {
-        if self.is_other_cluster(&end.cluster_id) {
-            return self.reply(request, Response::Refused(Fault::InconsistentClusterId));
+        if let Some(fault) = self.leader_refusal(&end.cluster_id, end.leader_id) {
+            return self.reply(request, Response::Refused(fault));
         }
         let mut error = self.check_voter_request(end.leader_id, end.epoch);
         if error.is_none() {

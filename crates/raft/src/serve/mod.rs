@@ -46,6 +46,14 @@ impl Node {
         cluster_id.as_ref().is_some_and(|id| *id != self.config.cluster_id)
     }
 
+    /// Returns the error for a request from a leader or a candidate of another cluster or quorum.
+    fn refusal(&self, cluster_id: &Option<String>, sender: i32) -> Option<Fault> {
+        match self.is_other_cluster(cluster_id) {
+            true => Some(Fault::InconsistentClusterId),
+            false => self.is_rival(sender).then_some(Fault::InconsistentVoterSet),
+        }
+    }
+
     /// Validates a request between voters: the sender's epoch must not be stale.
     fn check_voter_request(&self, sender: i32, epoch: LeaderEpoch) -> Fault {
         if epoch < self.epoch {
@@ -82,8 +90,13 @@ impl Node {
         match leader {
             None => true,
             Some(id) if id == self.config.node_id => epoch <= self.epoch && self.leader() == Some(id),
-            Some(id) => epoch != self.epoch || self.leader().is_none_or(|known| known == id),
+            Some(id) => epoch != self.epoch || self.leader() == Some(id) || !self.has_proven_leader(),
         }
+    }
+
+    /// Returns whether this node has led its epoch, or fetched from that leader. Any other may be the leader of another quorum.
+    pub(crate) fn has_proven_leader(&self) -> bool {
+        self.leader().is_some_and(|id| id == self.config.node_id || self.trusted == Some((id, self.epoch)))
     }
 
     /// Adopts a newer epoch, a newly discovered leader or more of its endpoints (Kafka's `maybeTransition`).
@@ -113,7 +126,7 @@ impl Node {
             Some(leader)
                 if epoch == self.epoch
                     && leader != self.config.node_id
-                    && endpoints.len() > if self.leader().is_some() { known_addresses } else { 0 } =>
+                    && endpoints.len() > if self.leader() == Some(leader) { known_addresses } else { 0 } =>
             {
                 self.become_follower(now, epoch, leader, endpoints);
             }

@@ -191,32 +191,35 @@ impl Node {
         }
         let (local, timeout, version) =
             (self.config.node_id, self.check_quorum_timeout(), self.kraft_version());
-        let known = if version >= 1 {
-            self.committed_voters(now, "updating").map_err(|_| Fault::RequestTimedOut)?
-        } else {
-            let Role::Leader(role) = &self.role else { return Err(Fault::NotLeaderOrFollower) };
-            let idle = role.high_watermark.is_some() && role.adding.is_none() && role.removing.is_none();
-            role.volatile_voters.clone().filter(|_| idle).ok_or(Fault::RequestTimedOut)?
-        };
         if !voter.kraft_versions.contains(version) {
             return Err(Fault::InvalidRequest);
         }
         let key = voter.key;
-        if version >= 1 {
-            let next = known.with_updated(voter).ok_or(Fault::VoterNotFound)?;
-            if next != known {
-                self.append_voters(now, next);
+        match self.new_address_of(&voter).filter(|_| self.voters().contains(&key)) {
+            _ if version == 0 => {
+                let Role::Leader(role) = &mut self.role else { return Err(Fault::NotLeaderOrFollower) };
+                let idle = role.high_watermark.is_some() && role.adding.is_none() && role.removing.is_none();
+                let known = role.volatile_voters.as_ref().filter(|_| idle).ok_or(Fault::RequestTimedOut)?;
+                role.volatile_voters = Some(known.with_updated_by_id(voter).ok_or(Fault::VoterNotFound)?);
             }
-        } else {
-            let next = known.with_updated_by_id(voter).ok_or(Fault::VoterNotFound)?;
-            if let Role::Leader(role) = &mut self.role {
-                role.volatile_voters = Some(next);
-            }
+            // The voter repeats its request until the log has its address.
+            Some(at) => self.check_address(now, voter, at),
+            None => self.store_voter(now, voter)?,
         }
         if let Role::Leader(role) = &mut self.role {
             role.record_voter_fetch(&key, local, now, timeout);
         }
         self.advance_watermark(now);
+        Ok(())
+    }
+
+    /// Replaces a voter's entry in the voter set.
+    pub(crate) fn store_voter(&mut self, now: Millis, voter: Voter) -> Result<(), Fault> {
+        let known = self.committed_voters(now, "updating").map_err(|_| Fault::RequestTimedOut)?;
+        let next = known.with_updated(voter).ok_or(Fault::VoterNotFound)?;
+        if next != known {
+            self.append_voters(now, next);
+        }
         Ok(())
     }
 

@@ -148,7 +148,7 @@ impl Checks {
     /// Simulated peers never send an invalid message.
     pub fn noticed(&self, notice: &Notice) {
         match notice {
-            Notice::TwoLeaders { .. } | Notice::TruncationBelowWatermark { .. } => {
+            Notice::Rival(_) | Notice::TwoLeaders { .. } | Notice::TruncationBelowWatermark { .. } => {
                 panic!("seed {}: {notice}", self.seed)
             }
             Notice::VotersDoNotOverlap { .. } => panic!("seed {}: {notice}", self.seed),

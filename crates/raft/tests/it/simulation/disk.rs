@@ -67,6 +67,7 @@ impl Arena {
                 epoch: written.append.epoch,
                 len: 8,
                 control: written.control(),
+                conflicts: false,
             }
         };
         Arena::decode(bytes).into_iter().map(describe).collect()
@@ -177,6 +178,6 @@ impl Disk {
         }
         let snapshots = self.snapshots.iter().map(|(id, run)| (*id, run.len() as u64 * 8));
         let log = LogView::new(self.start, self.end, epochs, snapshots);
-        Restored { election: self.election.clone(), log, voters, kraft_versions }
+        Restored { election: self.election.clone(), log, voters, kraft_versions, ..Restored::default() }
     }
 }

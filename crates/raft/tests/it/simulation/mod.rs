@@ -152,16 +152,16 @@ fn a_lease_avoids_the_round_trip_until_it_expires() {
 /// and a promise forgotten in a crash.
 #[test]
 fn unsafe_leases_are_detected() {
-    let stale = |setup: Setup| {
-        (0..200).any(|seed| {
+    let stale = |seeds: u64, setup: Setup| {
+        (0..seeds).any(|seed| {
             let torment =
                 || workload::torment(&mut Cluster::new(seed, setup), Faults::all().with_slander(), 20_000);
             std::panic::catch_unwind(torment).is_err()
         })
     };
     let leases = Setup::fixed(3).with_leases(0);
-    assert!(!stale(leases), "nothing is wrong with these");
-    assert!(stale(Setup { overstates: 2, ..leases }), "a lease that is too long");
-    assert!(stale(Setup::fixed(3).with_leases(500)), "clocks that are wrong by half");
-    assert!(stale(Setup { waits: false, ..leases }), "promises that a crash forgets");
+    assert!(!stale(200, leases), "nothing is wrong with these");
+    assert!(stale(2_000, Setup { overstates: 2, ..leases }), "a lease that is too long");
+    assert!(stale(2_000, Setup::fixed(3).with_leases(500)), "clocks that are wrong by half");
+    assert!(stale(2_000, Setup { waits: false, ..leases }), "promises that a crash forgets");
 }

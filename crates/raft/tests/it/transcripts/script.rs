@@ -48,6 +48,8 @@ pub struct OneNode {
     sent: Vec<(i32, u64)>,
     requests: u64,
     tokens: Vec<u64>,
+    /// Whether the script responds to the first comparison with each leader. Otherwise that passes, and is not shown.
+    compares: bool,
 }
 
 impl Stage for OneNode {
@@ -171,7 +173,9 @@ impl OneNode {
             voters: Vec::new(),
             kraft_version: 0,
         });
-        let restored = Restored { election, log, voters, kraft_versions };
+        let committed = line.or("committed", 0);
+        let restored = Restored { election, log, voters, kraft_versions, committed, ..Restored::default() };
+        self.compares = line.has("compares");
         self.sent.clear();
         self.tokens.clear();
         self.node = Some(Node::new(config, restored, self.now, line.or("seed", 1)).expect("a sound start"));
@@ -314,9 +318,41 @@ impl OneNode {
         }
     }
 
+    fn pass_comparison(&mut self, leader: i32, correlation: u64, fetch: &FetchRequest) {
+        let (base_offset, last_offset, epoch) = (fetch.offset, fetch.offset, fetch.last_epoch);
+        let response = FetchResponse {
+            error: Fault::None,
+            leader: Leader { id: Some(leader), epoch: fetch.epoch, at: None },
+            high_watermark: -1,
+            log_start: 0,
+            diverging: None,
+            snapshot: None,
+            records: Bytes::new(),
+            batches: vec![BatchMeta {
+                base_offset,
+                last_offset,
+                epoch,
+                len: 0,
+                control: Vec::new(),
+                conflicts: false,
+            }],
+        };
+        let now = self.now;
+        self.node().handle_response(now, correlation, Some(Response::Fetch(response)));
+    }
+
     fn drain(&mut self, out: &mut Vec<String>) {
         while let Some(effect) = self.node().poll_effect() {
             match &effect {
+                Effect::Send { to, correlation, request: Request::Fetch(fetch) }
+                    if fetch.replica.id < 0
+                        && !self.compares
+                        && self.node().leader() == Some(to.id)
+                        && self.node().trusted_leader().is_none() =>
+                {
+                    self.pass_comparison(to.id, *correlation, fetch);
+                    continue;
+                }
                 Effect::Send { to, correlation, .. } => {
                     self.sent.retain(|(peer, _)| *peer != to.id);
                     self.sent.push((to.id, *correlation));
@@ -342,7 +378,14 @@ fn batches(mut base: i64, line: &Line) -> Vec<BatchMeta> {
         let (epoch, count) = part.split_once(':').expect("epoch:count");
         let last_offset = base + count.parse::<i64>().expect("a count") - 1;
         let epoch = epoch.parse().expect("an epoch");
-        all.push(BatchMeta { base_offset: base, last_offset, epoch, len: 10, control: Vec::new() });
+        all.push(BatchMeta {
+            base_offset: base,
+            last_offset,
+            epoch,
+            len: 10,
+            control: Vec::new(),
+            conflicts: line.has("conflicts"),
+        });
         base = last_offset + 1;
     }
     if let (true, Some(last)) = (line.has("voters"), all.last_mut()) {

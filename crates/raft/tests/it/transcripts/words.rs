@@ -58,6 +58,9 @@ fn request(request: &Request) -> String {
             let successors: Vec<String> = end.successors.iter().map(|key| key.id.to_string()).collect();
             format!("end-epoch {} successors {}", end.epoch, successors.join(","))
         }
+        Request::Fetch(fetch) if fetch.replica.id < 0 => {
+            format!("compare epoch {} offset {} last {}", fetch.epoch, fetch.offset, fetch.last_epoch)
+        }
         Request::Fetch(fetch) => format!(
             "fetch epoch {} offset {} last {} hw {}",
             fetch.epoch, fetch.offset, fetch.last_epoch, fetch.high_watermark
