@@ -187,6 +187,7 @@ pub(crate) fn describe_run(run: &Bytes) -> Result<Vec<BatchMeta>, MetadataError>
         last_offset: decoded.last_offset,
         epoch: decoded.epoch,
         len: decoded.size,
+        conflicts: false,
         control: decoded
             .control
             .into_iter()

@@ -58,7 +58,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         listener: L,
         transport: impl FnOnce(Handle) -> T,
         now: Time,
-        checks_origin: bool,
+        repairs: bool,
     ) -> Result<(Engine<L, T>, Handle), QuorumError> {
         let (commands, inbox) = unbounded();
         let directory = config.log_dir.path().join(crate::METADATA_DIRECTORY);
@@ -74,7 +74,12 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             voters: config.raft.static_voters.clone(),
             kraft_version: 0,
             is_voter: false,
+            is_listed: false,
             strangers: std::collections::BTreeSet::new(),
+            rivals: Vec::new(),
+            misaddressed_voters: std::collections::BTreeSet::new(),
+            is_unknown_to_quorum: false,
+            is_superseded: false,
         }));
         // A snapshot can be retried later, so on a full disk it fails instead of blocking.
         let disk = config.log_dir.failing_when_full().disk().clone();
@@ -89,7 +94,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             disk,
         };
         let transport = transport(handle.clone());
-        let mut replica = Replica::open_as(config, listener, transport, now, checks_origin)?;
+        let mut replica = Replica::open_as(config, listener, transport, now, repairs)?;
         replica.partials = partials;
         *status.write() = replica.status();
         let clean_at = now.monotonic + CLEAN_EVERY_MS;

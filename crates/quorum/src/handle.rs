@@ -249,6 +249,16 @@ impl Handle {
         self.status.read().clone()
     }
 
+    /// Returns the ids of the voters in [`Handle::status`].
+    pub fn voter_ids(&self) -> Vec<i32> {
+        self.status.read().voters.ids().collect()
+    }
+
+    /// Returns the metadata partition's directory.
+    pub fn directory(&self) -> &std::path::Path {
+        &self.directory
+    }
+
     /// Returns the replica's counters as of its last iteration.
     pub fn metrics(&self) -> Metrics {
         *self.metrics.read()

@@ -12,6 +12,7 @@
 //! * A [`Listener`] receives the committed batches on the quorum's thread, in order, once each per start.
 
 mod batches;
+mod committed;
 mod deprecated;
 mod driver;
 mod engine;
@@ -21,6 +22,7 @@ mod handle;
 mod listener;
 mod metadata_log;
 mod metrics;
+pub mod recovery;
 mod refetch;
 mod replica;
 pub mod snapshots;

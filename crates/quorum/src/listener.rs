@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ottla_raft::{Destination, Request, VoterSet};
+use ottla_raft::{Destination, Request, Rival, VoterSet};
 use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 
 use crate::handle::Reply;
@@ -76,6 +76,9 @@ pub trait Listener: Send + 'static {
 pub trait Transport: Send + 'static {
     /// Sends a request. Pass its response, or `None` on failure, to [`crate::Handle::response`] with the same
     /// correlation id.
+    ///
+    /// If the connection of the last Fetch to a destination has broken, the next one should fail instead of using a new connection.
+    /// The node then compares its log with that of the process which listens there now.
     fn send(&mut self, to: Destination, correlation: u64, request: Request);
 }
 
@@ -104,9 +107,19 @@ pub struct Status {
     pub kraft_version: i16,
     /// Whether this node is a voter.
     pub is_voter: bool,
+    /// Whether the voter set has this node, even if it cannot vote.
+    pub is_listed: bool,
     /// The peers that responded with INCONSISTENT_CLUSTER_ID. Bootstrap servers have negative ids.
     #[doc(alias = "inconsistent_cluster_id")]
     pub strangers: BTreeSet<i32>,
+    /// The leaders that this node does not follow, because their logs have another history.
+    pub rivals: Vec<Rival>,
+    /// The voters at whose addresses a node with another id or directory id has responded, while there is no leader.
+    pub misaddressed_voters: BTreeSet<i32>,
+    /// Whether this node is among its static voters, but not among those of the last leader.
+    pub is_unknown_to_quorum: bool,
+    /// Whether the quorum was [recovered](crate::recovery) after the end of this node's log.
+    pub is_superseded: bool,
 }
 
 /// The callback for the response to an inbound request.

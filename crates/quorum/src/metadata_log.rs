@@ -177,6 +177,12 @@ impl MetadataLog {
         Ok(self.log.begin_read(from, max_bytes, true, ReadUpTo::LogEnd)?.slice.to_vec()?.into())
     }
 
+    /// Returns whether the log has another batch at `offset` than the one that `run` begins with.
+    pub(crate) fn conflicts_with(&self, offset: Offset, run: &[u8]) -> bool {
+        (self.start()..self.end()).contains(&offset)
+            && self.read(offset, 1).is_ok_and(|own| !run.starts_with(&own))
+    }
+
     /// Builds an error with the file and position of the batches from `from` on, whose records cannot be decoded.
     fn damage(&self, from: Offset, source: MetadataError) -> QuorumError {
         let fetched = match self.log.begin_read(from, SCAN_BYTES, true, ReadUpTo::LogEnd) {
@@ -204,7 +210,8 @@ pub(crate) fn restore(
     snapshots: &SnapshotStore,
     election: Option<Election>,
 ) -> Result<Restored, QuorumError> {
-    let (mut voters, mut kraft_versions) = (History::default(), History::default());
+    let (mut voters, mut kraft_versions, mut electorates) =
+        (History::default(), History::default(), History::default());
     let mut next = log.start();
     if let Some(id) = snapshots.latest() {
         // The bootstrap checkpoint comes before offset 0; any other snapshot is at its last offset.
@@ -228,12 +235,14 @@ pub(crate) fn restore(
             match batches::from_record(record) {
                 Some(Control::KraftVersion(level)) => kraft_versions.add(offset, level),
                 Some(Control::Voters(set)) => voters.add(offset, set),
-                _ => {}
+                Some(Control::LeaderChange { voters, .. }) => electorates.add(offset, voters),
+                None => {}
             }
         }
         next = last + 1;
     }
     let known = snapshots.known().iter().map(|(id, size)| (*id, *size));
     let view = LogView::new(log.start(), log.end(), log.epochs(), known);
-    Ok(Restored { election, log: view, voters, kraft_versions })
+    let committed = crate::committed::read(&**log.log.dir().disk(), log.log.path(), &view);
+    Ok(Restored { election, log: view, voters, kraft_versions, electorates, committed })
 }

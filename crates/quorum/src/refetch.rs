@@ -17,13 +17,18 @@ use crate::snapshots::SnapshotError;
 use crate::{METADATA_DIRECTORY, files};
 
 /// Exists while the node abstains.
-const ABSTAINING: &str = "ottla-abstaining";
+pub(crate) const ABSTAINING: &str = "ottla-abstaining";
 /// Exists while the damaged files are renamed, so that a crash leaves no part of them in use.
-const SETTING_ASIDE: &str = "ottla-setting-aside";
+pub(crate) const SETTING_ASIDE: &str = "ottla-setting-aside";
 
 /// Returns whether the others can elect a leader without this node.
 pub(crate) fn has_other_source(config: &Config) -> bool {
     !config.can_become_voter || config.static_voters.len() >= 3 || config.bootstrap.len() >= 3
+}
+
+/// Returns whether a file of the directory is a part of the log, or a snapshot.
+pub(crate) fn is_of_log(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_digit()) || name == "leader-epoch-checkpoint"
 }
 
 /// Returns whether `error` means that a file is damaged or missing.
@@ -94,11 +99,8 @@ impl MetadataFiles<'_> {
     /// Renames the log and the snapshots, and makes the node abstain. Returns the pattern of the new names.
     pub(crate) fn set_aside(&self, now: TimestampMs) -> Result<PathBuf, QuorumError> {
         self.create(SETTING_ASIDE)?;
-        let is_of_log = |name: &String| {
-            name.starts_with(|first: char| first.is_ascii_digit()) || name == "leader-epoch-checkpoint"
-        };
         let kept = |name: &str| self.path.join(format!("damaged-{now}-{name}.kept"));
-        for name in self.names()?.into_iter().filter(is_of_log) {
+        for name in self.names()?.into_iter().filter(|name| is_of_log(name)) {
             self.disk()
                 .rename(&self.path.join(&name), &kept(&name))
                 .map_err(self.error("rename a file in"))?;

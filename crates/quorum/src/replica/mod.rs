@@ -6,7 +6,6 @@
 mod deliver;
 mod error;
 mod open;
-mod origin;
 mod reply;
 
 use std::collections::hash_map::Entry;
@@ -16,14 +15,15 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use ottla_log::LogDir;
 use ottla_raft::{
-    Append, Body, Config, Effect, Election, LeaderAndEpoch, Node, NotLeader, Notice, Proposed, ReadId,
-    Request, RequestId, Response, SnapshotId,
+    Append, Body, Config, Effect, Election, EpochEnd, LeaderAndEpoch, Node, NotLeader, Notice, Proposed,
+    ReadId, Request, RequestId, Response, SnapshotId,
 };
 use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_records::mutant;
 
 use crate::METADATA_DIRECTORY;
 use crate::batches::{self, Decoded};
+use crate::committed::CommittedFile;
 use crate::handle::{BeginSnapshotError, Done, Gather, ProposeError, ReadDone, Stopped};
 use crate::listener::{Listener, ReplyTo, Status, Transport};
 use crate::metadata_log::{LogLimits, MetadataLog};
@@ -34,7 +34,7 @@ use crate::snapshots::{
 use crate::state_file;
 
 pub use error::QuorumError;
-use origin::OriginCheck;
+pub(crate) use open::open_files;
 
 /// The delay before an obsolete snapshot file is deleted, for readers that have it open (a constant in
 /// Kafka).
@@ -110,7 +110,7 @@ pub struct Replica<L, T> {
     logged_notices: HashMap<String, i64>,
     /// The peers that responded with INCONSISTENT_CLUSTER_ID.
     strangers: BTreeSet<i32>,
-    origin: OriginCheck,
+    committed_file: CommittedFile,
     /// Whether the file exists that makes the node abstain after a restart.
     is_abstaining: bool,
 }
@@ -121,22 +121,20 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         Self::open_as(config, listener, transport, now, false)
     }
 
-    /// With `checks_origin`, an observer fails if its log belongs to another quorum, and a damaged log is
-    /// [fetched again](crate::refetch).
+    /// With `repairs`, a damaged log is [fetched again](crate::refetch).
     pub(crate) fn open_as(
         config: ReplicaConfig,
         listener: L,
         transport: T,
         now: Time,
-        checks_origin: bool,
+        repairs: bool,
     ) -> Result<Self, QuorumError> {
-        let open::Opened { node, log, snapshots } = open::open(&config, now, checks_origin)?;
+        let open::Opened { node, log, snapshots } = open::open(&config, now, repairs)?;
         let ReplicaConfig { log_dir, retention, .. } = config;
         let directory = log_dir.path().join(METADATA_DIRECTORY);
-        let origin =
-            if checks_origin && !node.is_voter() { OriginCheck::of(&log) } else { OriginCheck::default() };
         let mut replica = Self {
             is_abstaining: node.is_abstaining(),
+            committed_file: CommittedFile::new(node.committed()),
             node,
             log,
             snapshots,
@@ -160,7 +158,6 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             stopped: None,
             logged_notices: HashMap::new(),
             strangers: BTreeSet::new(),
-            origin,
         };
         replica.process_effects(now)?;
         Ok(replica)
@@ -191,7 +188,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         let log = self.node.log();
         Status {
             role: self.node.role().name(),
-            leader: self.node.leader(),
+            leader: self.node.trusted_leader(),
             epoch: self.node.epoch(),
             high_watermark: self.node.high_watermark().unwrap_or(-1),
             log_start: log.start(),
@@ -201,7 +198,12 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             voters: self.node.voters().clone(),
             kraft_version: self.node.kraft_version(),
             is_voter: self.node.is_voter(),
+            is_listed: self.node.voters().contains(&self.node.config().key()),
             strangers: self.strangers.clone(),
+            rivals: self.node.rivals().cloned().collect(),
+            misaddressed_voters: self.node.misaddressed_voters().clone(),
+            is_superseded: self.node.is_superseded(),
+            is_unknown_to_quorum: self.node.is_unknown_to_quorum(),
         }
     }
 
@@ -276,7 +278,9 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             match batches::describe_run(&fetch.records) {
                 Ok(metas) => {
                     fetch.batches = metas;
-                    self.origin.on_response(correlation, fetch, (&self.log, self.node.log()));
+                    if let Some(first) = fetch.batches.first_mut() {
+                        first.conflicts = self.log.conflicts_with(first.base_offset, &fetch.records);
+                    }
                 }
                 Err(error) => {
                     tracing::warn!(%error, "fetched metadata batches are corrupt; fetching them again");
@@ -415,7 +419,6 @@ impl<L: Listener, T: Transport> Replica<L, T> {
     /// The first half of [`Self::process_effects`]: carries out the effects. The caller can then publish its state
     /// before [`Self::complete_proposals`] notifies the proposers.
     pub fn work(&mut self, now: Time) -> Result<(), QuorumError> {
-        self.origin.result(&self.directory)?;
         while let Some(effect) = self.node.poll_effect() {
             self.carry_out(now, effect)?;
         }
@@ -475,21 +478,31 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             }
             Effect::InstallSnapshot { id, size } => self.install(now, id, size)?,
             Effect::AbandonSnapshot { .. } => self.abandon_download(),
-            Effect::Send { to, correlation, mut request } => {
-                if let Request::Fetch(fetch) = &mut request {
-                    self.origin.on_request(correlation, fetch);
-                }
-                self.transport.send(to, correlation, request);
-            }
+            Effect::Send { to, correlation, request } => self.transport.send(to, correlation, request),
             Effect::Reply { request, response, read } => self.reply(now, request, response, read),
             Effect::HighWatermark(to) => {
                 self.log.set_high_watermark(to);
                 self.committed = to;
                 self.deliver(to)?;
+                self.store_committed(now, to)?;
             }
             Effect::LeaderChanged(change) => self.leader_changed(change),
             Effect::Notice(notice) => self.log_notice(now, &notice),
             Effect::ShutdownComplete { graceful } => self.stopped = Some(graceful),
+        }
+        Ok(())
+    }
+
+    fn store_committed(&mut self, now: Time, end_offset: Offset) -> Result<(), QuorumError> {
+        let Some(epoch) = self.node.log().epoch_before(end_offset) else { return Ok(()) };
+        if self.committed_file.is_new && !self.node.config().can_become_voter {
+            self.log.flush(now.wall)?;
+        }
+        let disk = self.log_dir.failing_when_full().disk().clone();
+        // An older offset stays true, and the next append reports a failed disk.
+        if let Err(error) = self.committed_file.write(&*disk, &self.directory, EpochEnd { epoch, end_offset })
+        {
+            tracing::debug!("failed to store the high watermark of the metadata log: {error}");
         }
         Ok(())
     }

@@ -1,11 +1,13 @@
 //! Opens the files of a replica, and restores its state machine.
 
-use ottla_raft::{Node, SnapshotId};
+use ottla_log::LogDir;
+use ottla_raft::{Election, Node, Restored, SnapshotId};
+use ottla_records::ids::TimestampMs;
 use tracing::{error, warn};
 
 use super::{QuorumError, ReplicaConfig, Time};
 use crate::METADATA_DIRECTORY;
-use crate::metadata_log::{MetadataLog, restore};
+use crate::metadata_log::{LogLimits, MetadataLog, restore};
 use crate::refetch::{MetadataFiles, has_other_source, is_damage};
 use crate::snapshots::SnapshotStore;
 use crate::state_file::{self, StateFileError};
@@ -81,18 +83,32 @@ fn restore_node(
 ) -> Result<Opened, QuorumError> {
     let (disk, directory) = (config.log_dir.disk(), config.log_dir.path().join(METADATA_DIRECTORY));
     let election = if ignores_election { None } else { state_file::read(&**disk, &directory)? };
-    let mut log = MetadataLog::open(&config.log_dir, config.limits, is_clean, now.wall)?;
-    let mut snapshots = SnapshotStore::recover(disk.clone(), &directory, log.start())?;
+    let (log, snapshots, restored) =
+        open_files(&config.log_dir, config.limits, is_clean, election, now.wall)?;
+    let new = if is_abstaining { Node::new_abstaining } else { Node::new };
+    Ok(Opened { node: new(config.raft.clone(), restored, now.monotonic, config.seed)?, log, snapshots })
+}
+
+/// Opens the log and the snapshots, and reads what Raft needs from them.
+pub(crate) fn open_files(
+    log_dir: &LogDir,
+    limits: LogLimits,
+    is_clean: bool,
+    election: Option<Election>,
+    now: TimestampMs,
+) -> Result<(MetadataLog, SnapshotStore, Restored), QuorumError> {
+    let directory = log_dir.path().join(METADATA_DIRECTORY);
+    let mut log = MetadataLog::open(log_dir, limits, is_clean, now)?;
+    let mut snapshots = SnapshotStore::recover(log_dir.disk().clone(), &directory, log.start())?;
     // A snapshot beyond the log end means that the node stopped between installing it and truncating the
     // log.
     if let Some(latest) = snapshots.latest()
         && (latest.epoch > log.last_epoch() || latest.end_offset > log.end())
         && latest != SnapshotId::BOOTSTRAP
     {
-        log.restart_at(latest.end_offset, now.wall)?;
-        snapshots.retire_before(latest, now.wall)?;
+        log.restart_at(latest.end_offset, now)?;
+        snapshots.retire_before(latest, now)?;
     }
     let restored = restore(&log, &snapshots, election)?;
-    let new = if is_abstaining { Node::new_abstaining } else { Node::new };
-    Ok(Opened { node: new(config.raft.clone(), restored, now.monotonic, config.seed)?, log, snapshots })
+    Ok((log, snapshots, restored))
 }

@@ -8,5 +8,6 @@ mod durability;
 mod formatting;
 mod node;
 mod origin;
+mod recovery;
 mod single;
 mod three;
