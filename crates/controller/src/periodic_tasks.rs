@@ -80,7 +80,7 @@ impl PeriodicTasks {
             TaskKind::NoOp => controller.view().no_op().map(|()| false),
             TaskKind::FenceStale => controller.fence_stale_broker(now_ms),
             TaskKind::Balance => controller.balance_leaders(),
-            TaskKind::ElectUnclean => controller.view().elect_unclean_leaders(),
+            TaskKind::ElectUnclean => controller.elect_unclean_leaders(),
         };
         // Some tasks do a bounded amount of work and return `true` to be run again immediately.
         task.due_ms = if decision.reply { now_ms } else { now_ms + task.every_ms };

@@ -101,6 +101,11 @@ impl<A> QuorumController<A> {
         &self.controller
     }
 
+    /// Sets [the quorum's voters](ottla_metadata::Settings::voters).
+    pub fn set_voters(&mut self, voters: Vec<i32>) {
+        self.controller.settings_mut().voters = Some(voters);
+    }
+
     /// Returns whether this is the active controller.
     pub fn is_active(&self) -> bool {
         self.controller.is_active()
@@ -198,6 +203,16 @@ impl<A> QuorumController<A> {
                 && change.leader_recovery_state == LeaderRecovery::Recovering.code()
                 && let Some(topic) = self.controller.image().topics.by_id(change.topic_id)
             {
+                if change.leader < 0 {
+                    warn!(
+                        "[QuorumController id={}] the last in-sync replica of {}-{} has crashed, and the cluster has no ELR, so the \
+                         election waits for the logs of all replicas; if one never returns, use an unclean election",
+                        self.id(),
+                        topic.name,
+                        change.partition_id
+                    );
+                    continue;
+                }
                 self.unclean_elections += 1;
                 // Only an election that has compared logs keeps the other candidates on record.
                 let outcome = match change.last_known_elr.as_deref() {

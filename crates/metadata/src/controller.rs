@@ -364,7 +364,14 @@ impl Controller {
 
     /// Active: handles ElectLeaders.
     pub fn elect_leaders(&mut self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
-        self.active().0.elect_leaders(request)
+        let (view, sessions, _) = self.active();
+        view.elect_leaders(request, sessions)
+    }
+
+    /// Active: runs the periodic unclean leader elections. The reply is true if the pass should be repeated immediately.
+    pub fn elect_unclean_leaders(&mut self) -> Decision<bool> {
+        let (view, sessions, _) = self.active();
+        view.elect_unclean_leaders(sessions)
     }
 
     /// Active: runs preferred leader election, skipping replicas in cordoned log directories. The reply is true if the pass

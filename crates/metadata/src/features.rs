@@ -16,6 +16,8 @@ pub const IMPORT_LEVELS: LevelRange = LevelRange { min: 0, max: 1 };
 /// Marks a node that takes part in [elections by log end](crate::decide::log_end_report). Like [`IMPORT`], it is registered with the
 /// levels 0 and 1, and never finalized.
 pub const LOG_COMPARISON: &str = "ottla.log.comparison";
+/// A broker registers the `min.insync.replicas` of its file as the highest level of this feature, which is never finalized.
+pub const STATIC_MIN_ISR: &str = "ottla.min.insync.replicas";
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
@@ -328,6 +330,15 @@ pub fn registered_by(offer: FeatureSet) -> Vec<broker_registration_request::Feat
     let own =
         [(IMPORT.to_owned(), IMPORT_LEVELS), (LOG_COMPARISON.to_owned(), LevelRange { min: 0, max: 1 })];
     supported_by(offer).into_iter().chain(own).map(feature).collect()
+}
+
+/// Returns [`STATIC_MIN_ISR`] in the form of a BrokerRegistration request.
+pub fn static_min_isr(value: i32) -> broker_registration_request::Feature {
+    broker_registration_request::Feature {
+        name: STATIC_MIN_ISR.to_owned(),
+        min_supported_version: 0,
+        max_supported_version: value.try_into().unwrap_or(i16::MAX),
+    }
 }
 
 /// The range this node supports of one feature; unknown features are off.

@@ -2,6 +2,7 @@
 //! `PartitionChangeBuilder`, KIP-966, KIP-455).
 
 mod last_known;
+pub(super) mod without_elr;
 
 use ottla_base::mutant;
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ pub struct ChangeBuilder<'a> {
     acceptable: Box<dyn Fn(i32) -> bool + 'a>,
     min_isr: usize,
     elr_enabled: bool,
+    compares_all_logs: bool,
     election: Election,
     leaves: bool,
     isr: Vec<i32>,
@@ -69,6 +71,7 @@ impl<'a> ChangeBuilder<'a> {
             acceptable: Box::new(move |broker| image.is_active(broker)),
             min_isr: view.min_isr(topic),
             elr_enabled: image.features.elr_enabled(),
+            compares_all_logs: view.compares_all_logs(topic, partition),
             election: Election::Online,
             leaves: false,
             isr: partition.isr.to_vec(),
@@ -165,12 +168,14 @@ impl<'a> ChangeBuilder<'a> {
     /// Returns whether a broker is acceptable and in the target ISR, or in the ELR if that ISR is empty.
     fn is_clean_leader(&self, broker: i32) -> bool {
         let eligible = if self.isr.is_empty() { &self.elr } else { &self.isr };
-        (eligible.contains(&broker) || mutant::is("anybody-is-elected")) && self.is_acceptable(broker)
+        (eligible.contains(&broker) || mutant::is("anybody-is-elected"))
+            && self.is_acceptable(broker)
+            && !self.awaits_all_logs()
     }
 
     /// Elects the partition leader (Kafka's `PartitionChangeBuilder.electLeader`), trying a clean election
     /// first. The first fallback is a replica of `last_known_elr` (KIP-966), whatever the election type. The second,
-    /// only with [`Election::Unclean`], is an unclean leader election of any acceptable replica. Both are
+    /// only with [`Election::Unclean`], is an unclean leader election of the best known log. Both are
     /// reported as unclean, because they may lose committed records.
     fn elect(&self) -> Elected {
         let clean = |leader| Elected { leader, unclean: false };
@@ -198,20 +203,23 @@ impl<'a> ChangeBuilder<'a> {
         if let Some(leader) = candidates.min_by_key(|&replica| !self.is_uncordoned(replica)) {
             return clean(leader);
         }
-        if let Some(leader) = self.last_known_leader() {
-            return Elected { leader, unclean: true };
-        }
-        if self.election == Election::Unclean
-            && let Some(&leader) = self.replicas.iter().find(|&&replica| self.is_acceptable(replica))
+        let is_unclean = self.election == Election::Unclean;
+        let is_usable = |id: &i32| is_unclean && self.replicas.contains(id) && self.is_acceptable(*id);
+        let mut others = self.partition.last_known_elr().iter().chain(&self.replicas).copied();
+        match self
+            .best_log
+            .filter(is_usable)
+            .or_else(|| self.last_known_leader())
+            .or_else(|| others.find(is_usable))
         {
-            return Elected { leader, unclean: true };
+            Some(leader) => Elected { leader, unclean: true },
+            None => clean(NO_LEADER),
         }
-        clean(NO_LEADER)
     }
 
     /// Completes a reassignment once all adding replicas, and enough of the others, are in the ISR.
     fn complete_reassignment(&mut self) {
-        if self.removing.is_empty() && self.adding.is_empty() {
+        if (self.removing.is_empty() && self.adding.is_empty()) || self.awaits_all_logs() {
             return;
         }
         let stays = |broker: &i32| !self.removing.contains(broker);
@@ -270,7 +278,8 @@ impl<'a> ChangeBuilder<'a> {
         record.leader = elected.leader;
         if elected.unclean {
             record.isr = Some(vec![elected.leader]);
-            if self.partition.recovery != LeaderRecovery::Recovering {
+            let skips_comparison = self.awaits_all_logs() && self.election == Election::Unclean;
+            if self.partition.recovery != LeaderRecovery::Recovering || skips_comparison {
                 record.leader_recovery_state = LeaderRecovery::Recovering.code();
             }
         }
@@ -290,6 +299,7 @@ impl<'a> ChangeBuilder<'a> {
         self.isr.retain(|broker| self.replicas.contains(broker));
         self.complete_reassignment();
         self.populate_elr();
+        self.mark_after_unclean_shutdown();
         self.elect_into(&mut record);
 
         // Bump the leader epoch, by naming the leader again, so that a removed replica notices the change.

@@ -11,9 +11,19 @@ use ottla_protocol::metadata_records::register_controller_record::{
 };
 use ottla_protocol::metadata_records::unregister_controller_record::UnregisterControllerRecord;
 
-use super::{ApiError, Decision, View};
+use super::{ApiError, Decision, Settings, View};
+use crate::image::Controller;
 
 impl View<'_> {
+    /// Returns the registrations of the other controllers that can become active. Before `metadata.version` 4.4, that of a removed
+    /// controller cannot be deleted. This controller's own may still be that of the program that ran here before.
+    pub(super) fn other_voters(&self) -> impl Iterator<Item = &Controller> {
+        let Settings { node_id, voters, .. } = self.settings;
+        let is_voter =
+            move |id: &i32| id != node_id && voters.as_ref().is_none_or(|voters| voters.contains(id));
+        self.image.controllers.values().map(|it| &**it).filter(move |it| is_voter(&it.id))
+    }
+
     /// Registers a controller (KIP-919).
     pub fn register_controller(
         &self,

@@ -9,7 +9,9 @@ use ottla_protocol::messages::elect_leaders_response::{
 };
 use uuid::Uuid;
 
-use super::{ApiError, ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, View, outcome};
+use super::{
+    ApiError, ChangeBuilder, Decision, Election, MAX_RECORDS_PER_REQUEST, Record, Sessions, View, outcome,
+};
 use crate::image::{ConfigResource, Partition, Topic};
 
 /// An Ottla-only election type that moves leadership away from the current leader. A broker requests it when
@@ -63,7 +65,11 @@ impl<'a> View<'a> {
     ///
     /// A request without a partition list covers all partitions, and omits those that need no election from
     /// the response.
-    pub fn elect_leaders(&self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
+    pub(crate) fn elect_leaders(
+        &self,
+        request: &ElectLeadersRequest,
+        sessions: &Sessions,
+    ) -> Decision<ElectLeadersResponse> {
         let mut response = ElectLeadersResponse::default();
         let election = match request.election_type {
             0 => Election::Preferred,
@@ -101,7 +107,7 @@ impl<'a> View<'a> {
                 for topic in self.image.topics.iter_by_name() {
                     let mut results = Vec::new();
                     for &index in topic.partitions.keys() {
-                        let result = self.elect(&topic.name, index, election, &mut records);
+                        let result = self.elect(&topic.name, index, election, sessions, &mut records);
                         let needless = matches!(&result, Err(r) if r.code == ErrorCode::ElectionNotNeeded);
                         if !needless {
                             results.push(report(&topic.name, index, result));
@@ -116,7 +122,11 @@ impl<'a> View<'a> {
             Some(topics) => {
                 for topic in topics {
                     let elect = |&index: &i32| {
-                        report(&topic.topic, index, self.elect(&topic.topic, index, election, &mut records))
+                        report(
+                            &topic.topic,
+                            index,
+                            self.elect(&topic.topic, index, election, sessions, &mut records),
+                        )
                     };
                     response.replica_election_results.push(ReplicaElectionResult {
                         topic: topic.topic.clone(),
@@ -178,6 +188,7 @@ impl<'a> View<'a> {
         name: &str,
         index: i32,
         election: Election,
+        sessions: &Sessions,
         records: &mut Vec<Record>,
     ) -> Result<(), ApiError> {
         let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
@@ -200,7 +211,11 @@ impl<'a> View<'a> {
             ));
         }
         let change = ChangeBuilder::new(*self, topic, index, partition).election(election);
-        let change = if election == Election::Online { change.leave() } else { change };
+        let change = match election {
+            Election::Online => change.leave(),
+            Election::Unclean => change.best_log(self.best_remaining_log(topic, index, partition, sessions)),
+            Election::Preferred => change,
+        };
         match change.build() {
             Some(record) => {
                 records.push(record);
@@ -239,7 +254,7 @@ impl<'a> View<'a> {
 
     /// Runs unclean leader election for leaderless partitions of topics that allow it
     /// (`unclean.leader.election.interval.ms`). The reply is true if the pass should be repeated immediately.
-    pub fn elect_unclean_leaders(&self) -> Decision<bool> {
+    pub(crate) fn elect_unclean_leaders(&self, sessions: &Sessions) -> Decision<bool> {
         let mut records = Vec::new();
         let max = self.settings.max_elections_per_pass;
         for (topic, index, partition) in self.image.partitions() {
@@ -250,7 +265,8 @@ impl<'a> View<'a> {
                 continue;
             }
             let builder = ChangeBuilder::new(*self, topic, index, partition).election(Election::Unclean);
-            records.extend(builder.build());
+            records
+                .extend(builder.best_log(self.best_remaining_log(topic, index, partition, sessions)).build());
         }
         let full = records.len() >= max;
         Decision::of(records, full)

@@ -225,7 +225,7 @@ impl View<'_> {
         if !self.image.metadata_version().has_controller_registration() {
             return None;
         }
-        for controller in self.image.controllers.values().filter(|controller| controller.id != own) {
+        for controller in self.other_voters() {
             let node = format!("Controller {}", controller.id);
             if let Some(reason) = reason(node, range(&controller.features)) {
                 return Some(reason);

@@ -218,9 +218,9 @@ impl View<'_> {
     }
 
     /// Removes a broker's previous incarnation from the ISRs. After an unclean shutdown it may have lost
-    /// unflushed records, so with ELR enabled it is also removed from every ELR.
+    /// unflushed records, so it is also removed from every ELR, and leads only after a comparison of the logs.
     pub(super) fn clean_up_previous_incarnation(&self, id: i32, clean: bool, records: &mut Vec<Record>) {
-        if self.image.features.elr_enabled() && (!clean && !mutant::is("every-stop-is-clean")) {
+        if !clean && !mutant::is("every-stop-is-clean") {
             let broker_change = BrokerChange { unclean: Some(id), ..BrokerChange::default() };
             let affected = |p: &crate::image::Partition| p.isr.contains(&id) || p.elr().contains(&id);
             self.leader_and_isr_updates(broker_change, affected, records);

@@ -260,9 +260,8 @@ impl View<'_> {
             |features: &BTreeMap<String, LevelRange>| !features.get(IMPORT).is_some_and(|it| it.contains(1));
         let brokers =
             self.image.brokers.values().filter(|it| lacks(&it.features)).map(|it| ("broker", it.id));
-        // This controller's registration may still be that of the program that ran here before.
-        let controllers = self.image.controllers.values().filter(|it| it.id != self.settings.node_id);
-        let controllers = controllers.filter(|it| lacks(&it.features)).map(|it| ("controller", it.id));
+        let controllers =
+            self.other_voters().filter(|it| lacks(&it.features)).map(|it| ("controller", it.id));
         brokers.chain(controllers).next().map_or(Ok(()), |(role, id)| {
             refuse(format!(
                 "{role} {id} has registered without the feature {IMPORT}. Restart it with this release of Ottla, or \

@@ -1,8 +1,10 @@
 //! The election after an unclean shutdown of every replica that could have led: the best log wins.
 //!
 //! Each broker in the partition's `last_known_elr` reports where its log ends, until the partition has a leader. The controller keeps
-//! the reports in memory, and elects once it has all of them. `docs/formats/mixed.md` describes the request.
+//! the reports in memory, and elects once it has all of them. The replicas of every other partition without a leader report too, so
+//! that an unclean election takes the best log that is left. `docs/formats/mixed.md` describes the request.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use ottla_base::ids::{LeaderEpoch, Offset};
@@ -12,7 +14,8 @@ use ottla_protocol::messages::alter_partition_request::{
 use ottla_protocol::messages::alter_partition_response::AlterPartitionResponse;
 use uuid::Uuid;
 
-use super::{ChangeBuilder, Decision, Record, View};
+use super::change::without_elr::is_marked;
+use super::{ChangeBuilder, Decision, Record, Sessions, View};
 use crate::features::{LOG_COMPARISON, LevelRange};
 use crate::image::{Image, Partition, Topic};
 
@@ -41,10 +44,17 @@ impl LogEnd {
     }
 }
 
-/// Returns whether the next election of `partition` needs the log end of `broker`.
+/// Returns whether the next election of `partition` can use the log end of `broker`.
 pub fn awaits_log_end(partition: &Partition, broker: i32) -> bool {
+    !partition.has_leader() && partition.replicas.len() > 1 && partition.replicas.contains(&broker)
+}
+
+/// Returns whether `partition` gets no leader without the log end of `broker`.
+fn needs_log_end(partition: &Partition, broker: i32) -> bool {
     let known = partition.last_known_elr();
-    known.len() > 1 && known.contains(&broker) && partition.isr.is_empty() && partition.elr().is_empty()
+    let is_candidate = known.len() > 1 && known.contains(&broker);
+    (is_candidate && partition.isr.is_empty() && partition.elr().is_empty())
+        || (is_marked(partition) && awaits_log_end(partition, broker))
 }
 
 /// Builds a broker's report for the partitions that [await](awaits_log_end) it, or returns `None` if there are none. `log_end`
@@ -56,7 +66,12 @@ pub fn log_end_report(
     log_end: impl Fn(Uuid, i32) -> Option<LogEnd>,
 ) -> Option<AlterPartitionRequest> {
     let mut topics: BTreeMap<Uuid, Vec<PartitionData>> = BTreeMap::new();
-    for (topic, index, partition) in image.partitions().filter(|(.., it)| awaits_log_end(it, broker_id)) {
+    // Apache Kafka's controllers log an error for each partition of a report.
+    let is_read = image.controllers.values().all(|it| it.features.contains_key(LOG_COMPARISON))
+        && image.brokers.values().all(|it| it.features.contains_key(LOG_COMPARISON))
+        && image.metadata_version().has_controller_registration();
+    let is_due = if is_read { awaits_log_end } else { needs_log_end };
+    for (topic, index, partition) in image.partitions().filter(|(.., it)| is_due(it, broker_id)) {
         topics.entry(topic.id).or_default().extend(log_end(topic.id, index).map(|end| PartitionData {
             partition_index: index,
             leader_epoch: partition.leader_epoch,
@@ -93,17 +108,15 @@ impl View<'_> {
     /// nobody from a `last_known_elr` of several replicas.
     pub(super) fn can_compare_logs(&self, brokers: &[i32]) -> bool {
         let can = |features: &BTreeMap<String, LevelRange>| features.contains_key(LOG_COMPARISON);
-        // This controller's registration may still be that of the program that ran here before.
-        let mut controllers = self.image.controllers.values().filter(|it| it.id != self.settings.node_id);
         brokers.iter().filter_map(|id| self.image.broker(*id)).all(|broker| can(&broker.features))
-            && controllers.all(|controller| can(&controller.features))
+            && self.other_voters().all(|controller| can(&controller.features))
     }
 
     /// Handles a [`log_end_report`], and elects the leaders whose candidates have all reported.
     pub(crate) fn report_log_ends(
         &self,
         request: &AlterPartitionRequest,
-        sessions: &mut super::Sessions,
+        sessions: &mut Sessions,
     ) -> Decision<AlterPartitionResponse> {
         let (broker, broker_epoch) = (request.broker_id, request.broker_epoch);
         if let Err(error) = self.check_broker_epoch(broker, broker_epoch) {
@@ -120,7 +133,9 @@ impl View<'_> {
                         reported.new_isr_with_epochs[..]
                 {
                     let end = LogEnd { epoch: Some(epoch).filter(|epoch| *epoch >= 0), offset };
-                    if ends.insert((topic.id, index), (reported.leader_epoch, end)).is_none() {
+                    if ends.insert((topic.id, index), (reported.leader_epoch, end)).is_none()
+                        && needs_log_end(partition, broker)
+                    {
                         awaiting.push((topic, index, partition));
                     }
                 }
@@ -146,17 +161,51 @@ impl View<'_> {
         reports: &BTreeMap<i32, Report>,
     ) -> Option<Record> {
         let change = ChangeBuilder::new(*self, topic, index, partition);
-        let mut best: Option<(i32, LogEnd)> = None;
-        for id in change.candidates() {
-            // A log can change in another leader epoch, and in another restart.
-            let report =
-                reports.get(&id).filter(|it| self.check_broker_epoch(id, it.broker_epoch).is_ok())?;
-            let &(_, end) =
-                report.ends.get(&(topic.id, index)).filter(|it| it.0 == partition.leader_epoch)?;
-            if best.is_none_or(|(_, best)| end.is_better_than(best)) {
-                best = Some((id, end));
-            }
+        let end_of = |id| Some((id, self.log_end((topic, index, partition), id, reports)?));
+        let mut ends: Vec<(i32, LogEnd)> =
+            change.candidates().into_iter().map(end_of).collect::<Option<_>>()?;
+        // These replicas need not agree on the committed records.
+        if is_marked(partition) {
+            ends.sort_by_key(|(id, end)| Reverse((end.epoch, end.offset, partition.isr.contains(id))));
         }
-        change.best_log(best?.0).build()
+        change.best_log(best(ends)?).build()
     }
+
+    /// Returns the active replica whose log is the best one for an unclean election, of those that have reported.
+    pub(super) fn best_remaining_log(
+        &self,
+        topic: &Topic,
+        index: i32,
+        partition: &Partition,
+        sessions: &Sessions,
+    ) -> Option<i32> {
+        let active = partition.replicas.iter().copied().filter(|id| self.image.is_active(*id));
+        let end_of = |id| (id, self.log_end((topic, index, partition), id, &sessions.log_ends));
+        let (mut ends, is_known) =
+            (active.map(end_of).collect::<Vec<_>>(), |id| partition.last_known_elr().contains(&id));
+        // Such a replica had every committed record, so no other is preferred without a comparison.
+        if ends.iter().any(|(id, end)| end.is_none() && is_known(*id)) {
+            return None;
+        }
+        ends.sort_by_key(|(id, end)| Reverse((is_known(*id), end.map(|end| (end.epoch, end.offset)))));
+        best(ends.into_iter().filter_map(|(id, end)| Some((id, end?))))
+    }
+
+    /// Returns the reported end of a replica's log. A log can change in another leader epoch, and in another restart.
+    fn log_end(
+        &self,
+        (topic, index, partition): (&Topic, i32, &Partition),
+        id: i32,
+        reports: &BTreeMap<i32, Report>,
+    ) -> Option<LogEnd> {
+        let report = reports.get(&id).filter(|it| self.check_broker_epoch(id, it.broker_epoch).is_ok())?;
+        report.ends.get(&(topic.id, index)).filter(|it| it.0 == partition.leader_epoch).map(|it| it.1)
+    }
+}
+
+/// Returns the first replica, unless a later one has a better log.
+fn best(ends: impl IntoIterator<Item = (i32, LogEnd)>) -> Option<i32> {
+    ends.into_iter()
+        .reduce(|best, next| if next.1.is_better_than(best.1) { next } else { best })
+        .map(|(id, _)| id)
 }

@@ -178,6 +178,8 @@ pub struct Settings {
     /// `ottla.early.fencing.enable`: whether a restarted broker may register before the session of its
     /// previous incarnation expires, if that incarnation is known to be dead.
     pub early_fencing: bool,
+    /// The ids of the quorum's voters, if they are known.
+    pub voters: Option<Vec<i32>>,
 }
 
 impl Settings {
@@ -194,6 +196,7 @@ impl Settings {
             delete_topic_enable: true,
             max_elections_per_pass: 1_000,
             early_fencing: true,
+            voters: None,
         }
     }
 }

@@ -436,9 +436,9 @@ fn only_an_operator_elects_uncleanly_for_schemas_and_copies_and_is_told_what_to_
     }
     cluster.expire_except(&[2]);
     assert_eq!(["_schemas", "copy"].map(|name| cluster.state(name).0), [None; 2]);
-    assert!(cluster.controller.view().elect_unclean_leaders().records.is_empty());
+    assert!(cluster.controller.elect_unclean_leaders().records.is_empty());
     let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
-    let decision = cluster.controller.view().elect_leaders(&request);
+    let decision = cluster.controller.elect_leaders(&request);
     let response = cluster.run(decision);
     assert_eq!(["_schemas", "copy", "plain"].map(|name| cluster.state(name).0), [Some(2); 3]);
     let remedy = |at: usize| {

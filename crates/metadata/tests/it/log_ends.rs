@@ -1,7 +1,7 @@
 //! Elections after an unclean shutdown of every replica in the ISR and the ELR.
 
 use ottla_metadata::decide::{LogEnd, log_end_report};
-use ottla_metadata::features::LOG_COMPARISON;
+use ottla_metadata::features::{self, LOG_COMPARISON};
 use ottla_protocol::messages::{AlterPartitionRequest, ControllerRegistrationRequest, ElectLeadersRequest};
 
 use crate::many_nodes::alter;
@@ -59,7 +59,7 @@ fn the_best_log_of_the_last_in_sync_replicas_is_elected() {
     ] {
         let mut cluster = crashed(|_| {});
         assert_eq!(cluster.partition("t", 0).last_known_elr(), [1, 2]);
-        assert_eq!(report_of(&cluster, 3, (9, 99)), None, "its records may never have been committed");
+        assert_eq!(report(&mut cluster, 3, (9, 99)), None, "its records may never have been committed");
         assert_eq!(report(&mut cluster, 1, of_leader), None);
         assert_eq!(report(&mut cluster, 2, of_follower), Some(elected), "{of_leader:?}, {of_follower:?}");
         cluster.check();
@@ -108,6 +108,37 @@ fn an_unclean_election_does_not_wait_for_a_missing_report() {
 }
 
 #[test]
+fn an_unclean_election_takes_the_best_log_of_the_running_replicas() {
+    for (ends, elected) in [
+        (&[(1, (0, 10)), (2, (0, 50))][..], 2),
+        (&[(1, (0, 50)), (2, (0, 10))], 1),
+        (&[(1, (0, 50)), (2, (1, 40))], 2),
+        (&[], 1),
+    ] {
+        let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
+        cluster.create_on("t", &[&[3, 1, 2]], &[]);
+        assert_eq!(alter(&mut cluster, "t", &[3]).error_code, 0);
+        cluster.expire_except(&[1, 2]);
+        ends.iter().for_each(|(id, end)| assert_eq!(report(&mut cluster, *id, *end), None));
+        let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, timeout_ms: 0 };
+        let decision = cluster.controller.elect_leaders(&request);
+        cluster.run(decision);
+        assert_eq!(cluster.state("t").0, Some(elected), "{ends:?}");
+    }
+}
+
+#[test]
+fn a_removed_controller_of_another_program_does_not_prevent_the_comparison() {
+    let cluster = crashed(|cluster| {
+        let request = ControllerRegistrationRequest { controller_id: 77, ..Default::default() };
+        let decision = cluster.controller.view().register_controller(&request);
+        cluster.run(decision);
+        cluster.controller.settings_mut().voters = Some(vec![1]);
+    });
+    assert_eq!(cluster.partition("t", 0).last_known_elr(), [1, 2]);
+}
+
+#[test]
 fn beside_a_node_of_another_program_the_last_leader_is_elected() {
     let broker = |cluster: &mut Cluster| {
         let mut request = cluster.registration(3);
@@ -122,5 +153,48 @@ fn beside_a_node_of_another_program_the_last_leader_is_elected() {
     for cluster in [crashed(broker), crashed(controller)] {
         assert_eq!(cluster.state("t").0, Some(1));
         assert!(cluster.partition("t", 0).last_known_elr().is_empty());
+    }
+}
+
+/// Returns a cluster without ELR whose last in-sync replica, 1, has crashed. Only the brokers' files have `min.insync.replicas`.
+fn crashed_without_elr(static_min_isr: [Option<i32>; 3]) -> Cluster {
+    const KAFKA_3_9: i16 = 21;
+    let mut cluster = Cluster::at(KAFKA_3_9);
+    let start = |cluster: &mut Cluster, id: i32, life| {
+        let mut request = cluster.registration(id);
+        request.incarnation_id = incarnation(id, life);
+        request.features.extend(static_min_isr[id as usize - 1].map(features::static_min_isr));
+        assert_eq!(cluster.register(&request).error_code, 0);
+        assert!(cluster.alive(id));
+    };
+    (1..=3).for_each(|id| start(&mut cluster, id, 1));
+    cluster.create_on("t", &[&[1, 2, 3]], &[]);
+    assert_eq!(alter(&mut cluster, "t", &[1]).error_code, 0);
+    cluster.expire_except(&[2, 3]);
+    start(&mut cluster, 1, 2);
+    cluster
+}
+
+#[test]
+fn without_elr_the_best_log_of_all_replicas_is_elected() {
+    for (ends, elected) in [
+        ([(2, 50), (2, 50), (2, 50)], 1),
+        ([(2, 40), (2, 30), (2, 50)], 3),
+        ([(-1, 0), (1, 90), (2, 50)], 3),
+        ([(2, 50), (1, 90), (2, 40)], 1),
+    ] {
+        let mut cluster = crashed_without_elr([Some(2); 3]);
+        assert_eq!(report(&mut cluster, 1, ends[0]), None);
+        assert_eq!(report(&mut cluster, 2, ends[1]), None);
+        assert_eq!(report(&mut cluster, 3, ends[2]), Some(elected), "{ends:?}");
+        assert_eq!(cluster.partition("t", 0).isr[..], [elected]);
+        cluster.check();
+    }
+}
+
+#[test]
+fn without_elr_nothing_is_awaited_for_a_minimum_of_one_or_beside_other_brokers() {
+    for static_min_isr in [[Some(1); 3], [Some(2), Some(2), None]] {
+        assert_eq!(crashed_without_elr(static_min_isr).state("t").0, Some(1));
     }
 }

@@ -73,7 +73,7 @@ pub(crate) fn assign_dir(
 fn elect(cluster: &mut Cluster, election_type: i8, topic: &str) -> i16 {
     let topics = vec![TopicPartitions { topic: topic.into(), partitions: vec![0] }];
     let request = ElectLeadersRequest { election_type, topic_partitions: Some(topics), ..Default::default() };
-    let decision = cluster.controller.view().elect_leaders(&request);
+    let decision = cluster.controller.elect_leaders(&request);
     cluster.run(decision).replica_election_results[0].partition_result[0].error_code
 }
 
@@ -228,13 +228,13 @@ fn unclean_elections_happen_only_where_allowed() {
     assert_eq!(elect(&mut cluster, 1, "safe"), 0, "an operator may insist");
     assert_eq!(cluster.state("safe"), (Some(2), vec![2], vec![]));
     cluster.expire_except(&[3]);
-    let decision = cluster.controller.view().elect_unclean_leaders();
+    let decision = cluster.controller.elect_unclean_leaders();
     assert!(decision.records.is_empty(), "nobody is left to elect");
     cluster.check();
     // When all partitions are requested, only those that need an election are reported.
     assert!(cluster.alive(1));
     let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, ..Default::default() };
-    let decision = cluster.controller.view().elect_leaders(&request);
+    let decision = cluster.controller.elect_leaders(&request);
     let response = cluster.run(decision);
     let names: Vec<_> = response.replica_election_results.iter().map(|r| r.topic.as_str()).collect();
     assert_eq!(names, ["loose", "safe"]);

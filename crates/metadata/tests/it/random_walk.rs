@@ -145,7 +145,7 @@ impl Walk {
                 self.cluster.run(decision);
             }
             1 => {
-                let decision = self.cluster.controller.view().elect_unclean_leaders();
+                let decision = self.cluster.controller.elect_unclean_leaders();
                 self.cluster.run(decision);
             }
             kind => {
@@ -154,7 +154,7 @@ impl Walk {
                     topic_partitions: None,
                     ..Default::default()
                 };
-                let decision = self.cluster.controller.view().elect_leaders(&request);
+                let decision = self.cluster.controller.elect_leaders(&request);
                 self.cluster.run(decision);
             }
         }

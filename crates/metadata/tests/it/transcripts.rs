@@ -149,7 +149,7 @@ impl Transcript {
     fn elect(&mut self, rest: &[&str]) -> String {
         let election_type = i8::from(rest[0] == "unclean");
         let request = ElectLeadersRequest { election_type, topic_partitions: None, ..Default::default() };
-        let decision = self.cluster.controller.view().elect_leaders(&request);
+        let decision = self.cluster.controller.elect_leaders(&request);
         let response = self.cluster.run(decision);
         let mut out = String::new();
         for result in response.replica_election_results {

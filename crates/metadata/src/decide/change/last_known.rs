@@ -11,16 +11,16 @@ use super::{ChangeBuilder, Election};
 use crate::image::NO_LEADER;
 
 impl ChangeBuilder<'_> {
-    /// Names the replica that has the best log among the [candidates](ChangeBuilder::candidates).
-    pub(in crate::decide) fn best_log(mut self, replica: i32) -> Self {
-        self.best_log = Some(replica);
+    /// Names the replica that has the best log among the [candidates](ChangeBuilder::candidates), or for an unclean election.
+    pub(in crate::decide) fn best_log(mut self, replica: impl Into<Option<i32>>) -> Self {
+        self.best_log = replica.into();
         self
     }
 
     /// Returns the replicas whose logs must be compared before an election: those of `last_known_elr` that still have their
-    /// log directory.
+    /// log directory, or all such replicas [without ELR](super::without_elr).
     pub(in crate::decide) fn candidates(&self) -> Vec<i32> {
-        let mut candidates = self.successors();
+        let mut candidates = if self.awaits_all_logs() { self.replicas.clone() } else { self.successors() };
         candidates.retain(|&id| self.has_online_dir(id));
         candidates
     }
@@ -32,10 +32,14 @@ impl ChangeBuilder<'_> {
 
     /// Returns the replica to elect if the ISR and the ELR are empty.
     pub(super) fn last_known_leader(&self) -> Option<i32> {
+        let is_acceptable = |id: &i32| self.is_acceptable(*id);
+        if self.awaits_all_logs() {
+            let last = self.isr.first().filter(|_| self.election == Election::Unclean);
+            return self.best_log.or(last.copied()).filter(is_acceptable);
+        }
         if !self.elr_enabled || !self.elr.is_empty() || !self.isr.is_empty() {
             return None;
         }
-        let is_acceptable = |id: &i32| self.is_acceptable(*id);
         if !self.compares_logs() || mutant::is("logs-not-compared") {
             return self.successors().first().copied().filter(is_acceptable);
         }
