@@ -30,10 +30,12 @@ pub(crate) enum Alarm {
     DamagedLog,
     /// A follower refuses the batches of its leader, because their offsets jump. The subject is the partition.
     DamagedLeader,
+    /// A leader's metadata log has another history than this node's. The subject is that leader's id.
+    OtherQuorum,
 }
 
 impl Alarm {
-    const ALL: [(Alarm, &str); 7] = [
+    const ALL: [(Alarm, &str); 8] = [
         (Alarm::OfflineLog, "offline_log"),
         (Alarm::StrayLog, "stray_log"),
         (Alarm::InvalidSetting, "invalid_setting"),
@@ -41,6 +43,7 @@ impl Alarm {
         (Alarm::LostSchemas, "lost_schemas"),
         (Alarm::DamagedLog, "damaged_log"),
         (Alarm::DamagedLeader, "damaged_leader"),
+        (Alarm::OtherQuorum, "other_quorum"),
     ];
 }
 

@@ -184,6 +184,7 @@ impl Node {
             publisher.logs.resolve_strays();
             self.start_tasks(parts::run_broker);
         }
+        controller.apply_min_isr();
         services.lifecycle.run();
         Ok(())
     }

@@ -13,7 +13,7 @@ use crossbeam_channel::Sender;
 use ottla_client::{Backoff, CallError, Connection, Options, Peer, PeerEvent, Peers, Security, SocketProbe};
 use ottla_protocol::wire::Request;
 use ottla_protocol::{ApiKey, ErrorCode};
-use ottla_quorum::Handle;
+use ottla_quorum::{Handle, Status};
 use ottla_raft::HostPort;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -192,8 +192,21 @@ impl Channel {
 
     /// Whether this node's own controller is the active one, and no voter has reported a successor.
     pub(crate) fn leads(&self) -> bool {
-        let leadership = self.0.lead.get();
-        leadership.active.is_some() && leadership.reported.is_none()
+        self.0.lead.is_active() && self.reported_leader().is_none()
+    }
+
+    /// Returns the leader that another voter has reported, unless it has turned out to lead another quorum.
+    fn reported_leader(&self) -> Option<i32> {
+        let (leader, _) = self.0.lead.get().reported?;
+        if self.is_rival(leader) {
+            self.0.lead.forget_report();
+            return None;
+        }
+        Some(leader)
+    }
+
+    fn is_rival(&self, id: i32) -> bool {
+        self.0.quorum.status().rivals.iter().any(|rival| rival.id == id)
     }
 
     /// Returns the addresses of the voters other than this node.
@@ -205,7 +218,7 @@ impl Channel {
 
     /// Sends requests to `leader` from now on. Returns false, and does nothing, if it or a later leader is already known.
     pub(super) fn redirect(&self, leader: i32, epoch: i32) -> bool {
-        self.0.lead.report(leader, epoch)
+        !self.is_rival(leader) && self.0.lead.report(leader, epoch)
     }
 
     /// Returns the part of this node's version range of a forwarded API that the active controller supports, if any.
@@ -327,10 +340,8 @@ impl Channel {
     }
 
     /// Returns the quorum leader's address, unless it is unknown or this node is the leader.
-    fn leader(&self) -> Option<Peer> {
-        let status = self.0.quorum.status();
-        let reported = self.0.lead.get().reported.map(|(leader, _)| leader);
-        let id = reported.or(status.leader).filter(|&id| id != self.0.own_id)?;
+    fn leader(&self, status: &Status) -> Option<Peer> {
+        let id = self.reported_leader().or(status.leader).filter(|&id| id != self.0.own_id)?;
         if let Some(at) = status.voters.endpoints(id).get(&self.0.listener) {
             return Some(Peer { id, host: at.host.clone(), port: at.port });
         }
@@ -342,13 +353,13 @@ impl Channel {
     /// Sends one request to a remote controller. Must run on the channel's thread.
     async fn call_leader<R: Request>(
         &self,
+        leader: &Peer,
         request: &R,
         version: i16,
         fit: Fit<'_, R>,
         within: Duration,
     ) -> Result<R::Response, Unavailable> {
-        let leader = self.leader().ok_or(Unavailable::NotController)?;
-        let connection = match tokio::time::timeout(within, self.0.peers.connection(&leader)).await {
+        let connection = match tokio::time::timeout(within, self.0.peers.connection(leader)).await {
             Ok(connection) => connection.map_err(|_| Unavailable::NotController)?,
             Err(_) => return Err(Unavailable::TimedOut),
         };
@@ -366,11 +377,11 @@ impl Channel {
             match error {
                 CallError::Timeout(_) => {
                     // Drop the connection, so that a late response is discarded.
-                    self.0.peers.forget(&leader);
+                    self.0.peers.forget(leader);
                     self.0.breaks.send_replace(());
                     Unavailable::TimedOut
                 }
-                _ => incompatibility(R::NAME, &leader, &error).unwrap_or(Unavailable::NotController),
+                _ => incompatibility(R::NAME, leader, &error).unwrap_or(Unavailable::NotController),
             }
         })
     }
@@ -394,7 +405,8 @@ impl Attempts {
         self.until.saturating_duration_since(Instant::now())
     }
 
-    /// Sends the request to a remote controller, and aborts if the leader changes.
+    /// Sends the request to a remote controller, and aborts if another node becomes the leader. Any other news of the leadership
+    /// may only confirm that controller, and a second attempt would then carry out the request twice.
     pub(super) async fn call<R: Request>(
         &mut self,
         channel: &Channel,
@@ -402,11 +414,17 @@ impl Attempts {
         version: i16,
         fit: Fit<'_, R>,
     ) -> Result<R::Response, Unavailable> {
-        let within = self.left();
+        let (within, status) = (self.left(), channel.0.quorum.status());
+        let leader = channel.leader(&status).ok_or(Unavailable::NotController)?;
+        let is_replaced = |now: &Leadership| {
+            let newest = now.reported.or(now.leader.map(|id| (id, now.epoch)));
+            newest.is_some_and(|(id, epoch)| id != leader.id && epoch > status.epoch)
+        };
+        let replaced = async { self.changes.wait_for(is_replaced).await.is_ok() };
         tokio::select! {
             biased;
-            result = channel.call_leader(request, version, fit, within) => result,
-            Ok(()) = self.changes.changed() => {
+            result = channel.call_leader(&leader, request, version, fit, within) => result,
+            true = replaced => {
                 self.changes.mark_changed();
                 Err(Unavailable::NotController)
             }

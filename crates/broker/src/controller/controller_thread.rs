@@ -93,6 +93,7 @@ impl ControllerThread {
                     self.lead.cx(leadership.leader, leadership.epoch);
                 }
                 self.controller.handle(&event, self.now_ms());
+                self.controller.set_voters(self.quorum.voter_ids());
             }
             Event::Refused { epoch, why } => match why {
                 Some(error) => self.controller.append_failed(epoch, &error),

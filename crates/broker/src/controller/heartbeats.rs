@@ -248,7 +248,11 @@ fn registration_request(replicas: &ReplicaManager) -> BrokerRegistrationRequest 
                 security_protocol: listener.protocol.id(),
             })
             .collect(),
-        features: features::registered_by(replicas.dynamic_config().offer()),
+        features: [
+            features::registered_by(replicas.dynamic_config().offer()),
+            vec![features::static_min_isr(replicas.static_config().topic_defaults.min_insync_replicas)],
+        ]
+        .concat(),
         rack: config.rack.clone(),
         is_migrating_zk_broker: false,
         log_dirs,

@@ -58,6 +58,10 @@ impl LeadershipWatch {
         })
     }
 
+    pub(super) fn forget_report(&self) {
+        self.change(|state| state.reported = None);
+    }
+
     /// Returns whether the state has changed.
     fn change(&self, change: impl FnOnce(&mut Leadership)) -> bool {
         let mut state = self.0.state.lock();

@@ -34,11 +34,13 @@ mod leader_search;
 pub(crate) mod log_ends;
 mod machine_name;
 mod metrics;
+mod min_isr;
 pub(crate) mod producer_ids;
 mod publisher;
 mod reachability;
 pub(crate) mod recorded_deletions;
 mod request;
+mod rivals;
 pub(crate) mod stalled_disks;
 mod start;
 #[cfg(test)]

@@ -53,10 +53,10 @@ impl QuorumStartup {
         bound_port: impl Fn(&str) -> Option<u16>,
     ) -> Result<QuorumStartup, StartError> {
         let metadata_log = dirs.metadata.path().join(ottla_quorum::METADATA_DIRECTORY);
-        voters_check::check(config, dirs)?;
         let controllers = resolve(&config.listeners.advertised_controllers, bound_port, machine_name);
         let offer = offer(config);
-        check_metadata_log(dirs, offer)?;
+        let kraft_version = check_metadata_log(dirs, offer)?;
+        voters_check::check(config, dirs, kraft_version)?;
         Ok(QuorumStartup {
             bootstrap: read_bootstrap(dirs, offer)?,
             replica: replica_config(config, dirs, &controllers),
@@ -248,14 +248,15 @@ pub(super) fn settings(config: &NodeConfig, cluster_id: &str) -> Settings {
 }
 
 /// Checks that this release supports every record in the metadata log, so that an unsupported one is found
-/// before the directory is modified.
-fn check_metadata_log(dirs: &Dirs, offer: FeatureSet) -> Result<(), StartError> {
-    let path = dirs.metadata.path();
+/// before the directory is modified. Returns the log's `kraft.version`.
+fn check_metadata_log(dirs: &Dirs, offer: FeatureSet) -> Result<i16, StartError> {
+    let (path, mut kraft_version) = (dirs.metadata.path(), 0);
     let mut check_record =
         |record: &Bytes| decode_supported(offer, record).map(drop).map_err(|error| error.to_string());
     survey(&**dirs.metadata.disk(), path, &mut check_record, &mut |level| {
         let (name, min, max) = (features::KRAFT_VERSION, KRAFT_VERSIONS.min, KRAFT_VERSIONS.max);
         if (min..=max).contains(&level) {
+            kraft_version = level;
             return Ok(());
         }
         Err(MetadataError::UnsupportedFeature { name: name.to_owned(), level, min, max }.to_string())
@@ -265,7 +266,8 @@ fn check_metadata_log(dirs: &Dirs, offer: FeatureSet) -> Result<(), StartError> 
         error => StartError::Quorum(format!(
             "{error}\n    nothing was changed; next: restore this directory from a backup, or, if its topics are not needed, reformat the node"
         )),
-    })
+    })?;
+    Ok(kraft_version)
 }
 
 /// Builds the error for a directory that a newer release wrote. That release can still use it.

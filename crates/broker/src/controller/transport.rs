@@ -7,6 +7,7 @@
 mod peer_states;
 mod wire;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::wire::{Message, Request as WireRequest};
 use ottla_quorum::{Handle, Transport};
 use ottla_raft::{Destination, Fault, ReplicaKey, Request, Response, message};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tracing::debug;
 
@@ -103,7 +105,11 @@ impl Sender {
     async fn run(mut self, quorum: Handle) {
         let logger = self.logger;
         let states = logger.peers();
-        let caller = Caller { timeout: self.options.request_timeout, metrics: self.metrics };
+        let caller = Caller {
+            timeout: self.options.request_timeout,
+            metrics: self.metrics,
+            fetched_over: Arc::default(),
+        };
         let way = (self.options, self.security);
         let peers = Peers::secured(way, PAUSE, || 0, move |peer, event| logger.log(peer, event));
         let (peers, quorum) = (Arc::new(peers), Arc::new(quorum));
@@ -132,6 +138,13 @@ async fn deliver(
             return;
         }
     };
+    if let Request::Fetch(fetch) = &request
+        && caller.is_reconnected(&peer, &connection)
+        && fetch.replica.id >= 0
+        && fetch.offset > 0
+    {
+        return quorum.response(correlation, None);
+    }
     match exchange(&caller, &connection, request).await {
         Ok(response) => {
             if let Some(Response::Fetch(fetch)) = &response
@@ -240,9 +253,18 @@ async fn exchange(caller: &Caller, to: &Connection, request: Request) -> Result<
 struct Caller {
     timeout: Duration,
     metrics: Arc<ControllerMetrics>,
+    /// The connection of the last Fetch to each peer, unless it is known to be closed.
+    fetched_over: Arc<Mutex<HashMap<Peer, Connection>>>,
 }
 
 impl Caller {
+    /// Records the connection of a Fetch. Returns whether it is not that of the last one.
+    fn is_reconnected(&self, peer: &Peer, connection: &Connection) -> bool {
+        let mut fetched_over = self.fetched_over.lock();
+        fetched_over.retain(|_, connection| !connection.is_closed());
+        fetched_over.insert(peer.clone(), connection.clone()).is_none()
+    }
+
     async fn call<R: WireRequest>(
         &self,
         to: &Connection,

@@ -15,10 +15,12 @@ use crate::storage::dirs::Dirs;
 /// The voters of the state file, and those of the configuration.
 type Lists = (Vec<i32>, Vec<i32>);
 
-/// Rejects a `controller.quorum.voters` that differs from the list in this controller's quorum state file.
-/// Writes nothing. Brokers are exempt: they do not vote, and use the list only to find the controllers.
-pub(super) fn check(config: &NodeConfig, dirs: &Dirs) -> Result<(), StartError> {
-    if !config.roles.controller {
+/// Rejects a `controller.quorum.voters` that differs from the list in this controller's quorum state file, and any configuration
+/// that keeps a static voter from voting. Writes nothing. Other brokers use the list only to find the controllers.
+///
+/// `kraft_version` is that of the log. The state file follows it only at the next election.
+pub(super) fn check(config: &NodeConfig, dirs: &Dirs, kraft_version: i16) -> Result<(), StartError> {
+    if kraft_version > 0 {
         return Ok(());
     }
     let metadata_log = dirs.metadata.path().join(METADATA_DIRECTORY);
@@ -26,6 +28,18 @@ pub(super) fn check(config: &NodeConfig, dirs: &Dirs) -> Result<(), StartError> 
     let Some((stored, configured)) = difference(&**dirs.metadata.disk(), &metadata_log, configured)? else {
         return Ok(());
     };
+    if !config.roles.controller || configured.is_empty() {
+        let lacks = if config.roles.controller { "controller.quorum.voters" } else { "the role controller" };
+        return match stored.contains(&config.node_id) {
+            false => Ok(()),
+            true => Err(StartError::Quorum(format!(
+                "node {} is one of the static voters {stored:?}, but its configuration lacks {lacks}, so the quorum would lose its \
+                 vote; nothing was changed\n    next: restore process.roles and controller.quorum.voters. The voters can change \
+                 after kafka-features.sh upgrade --feature kraft.version=1",
+                config.node_id
+            ))),
+        };
+    }
     let safe = is_safe(config.node_id, &stored, &configured);
     if safe && config.quorum.voter_change {
         warn!(
@@ -54,7 +68,7 @@ fn difference(
     let mut stored = election.voters;
     stored.sort_unstable();
     configured.sort_unstable();
-    let comparable = election.kraft_version == 0 && !stored.is_empty() && !configured.is_empty();
+    let comparable = election.kraft_version == 0 && !stored.is_empty();
     Ok((comparable && stored != configured).then_some((stored, configured)))
 }
 
@@ -107,7 +121,7 @@ mod tests {
         };
         state_file::write(&RealDisk, dir.path(), &election).unwrap();
         assert!(check(&[1, 2]).is_none(), "the order is not the list");
-        assert!(check(&[]).is_none(), "controller.quorum.bootstrap.servers");
+        assert_eq!(check(&[]), Some((vec![1, 2], Vec::new())));
         assert_eq!(check(&[3, 2, 1]), Some((vec![1, 2], vec![1, 2, 3])));
         election.kraft_version = 1;
         state_file::write(&RealDisk, dir.path(), &election).unwrap();

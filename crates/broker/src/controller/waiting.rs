@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ottla_quorum::Status;
+use ottla_raft::Rival;
 use tracing::info;
 
 use super::ControllerHost;
@@ -17,6 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before the first log line, so that peers that are just starting are not reported.
 const FIRST_LOG_DELAY: Duration = Duration::from_secs(1);
+/// How long a broker that its log names as a voter waits for a leader.
+const REMOVAL_WAIT: Duration = Duration::from_secs(5);
 
 impl ControllerHost {
     /// Blocks until there is a leader and the local image has caught up. A single voter must elect itself
@@ -36,12 +39,18 @@ impl ControllerHost {
             let status = self.quorum.status();
             let alone = status.is_voter && status.voters.len() == 1;
             if self.is_caught_up(&status, alone) {
+                self.check_role(&status)?;
                 if last_logged.is_some() {
                     info!("Quorum formed: leader {}, epoch {}", status.leader.unwrap_or(-1), status.epoch);
                 }
                 break;
             }
             self.check_start()?;
+            self.update_quorum_alarms(&status);
+            // The log may lack the node's removal from the quorum, so it gets time to fetch that.
+            if begun.elapsed() >= REMOVAL_WAIT && status.leader.is_none() {
+                self.check_role(&status)?;
+            }
             if let Some(error) = of_another_cluster(replicas, &status) {
                 return Err(error);
             }
@@ -73,6 +82,18 @@ impl ControllerHost {
         Ok(())
     }
 
+    /// Fails if the quorum counts on this node's vote, and the node is no controller.
+    fn check_role(&self, status: &Status) -> Result<(), StartError> {
+        if !status.is_listed || status.is_voter {
+            return Ok(());
+        }
+        let id = self.replicas.node_id();
+        Err(StartError::Quorum(format!(
+            "node {id} is a voter of the metadata quorum, but its process.roles lacks controller, so the quorum would lose its \
+             vote\n    next: restore process.roles; to make it only a broker, first run kafka-metadata-quorum.sh remove-controller"
+        )))
+    }
+
     /// Returns why the quorum keeps this node from being ready, if it does. Once the node `runs`, any leader
     /// is enough.
     pub(crate) fn quorum_obstacle(&self, status: &Status, runs: bool) -> Option<String> {
@@ -99,6 +120,26 @@ impl ControllerHost {
 fn waits_for(status: &Status, peers: &PeerStates, own: i32, listener: &str, now: Option<Instant>) -> String {
     match led_by(status) {
         Some(leader) => format!("Waiting for the metadata of leader {leader}, epoch {}", status.epoch),
+        None if !status.rivals.is_empty() => {
+            let Rival { id, at, .. } = &status.rivals[0];
+            format!(
+                "Waiting for a leader whose metadata log continues this node's: node {id} at {at} leads another quorum"
+            )
+        }
+        None if status.is_superseded => {
+            "Waiting for the leader of the recovered quorum: ottla quorum recover has replaced \
+             this node's voters, so controller.quorum.bootstrap.servers must have a current controller"
+                .to_owned()
+        }
+        None if status.is_unknown_to_quorum => format!(
+            "Waiting for a leader: the quorum that wrote this node's metadata log does not have node {own} as a voter, so \
+             controller.quorum.voters differs between the nodes"
+        ),
+        None if !status.misaddressed_voters.is_empty() => format!(
+            "Waiting for controller quorum: the nodes at the addresses of the voters {:?} have other node ids or directory ids. \
+             If they were formatted with different lists of --initial-controllers, format them again with the same one",
+            Vec::from_iter(&status.misaddressed_voters)
+        ),
         None => VoterReachability::of(status, peers, own, listener).waiting(now),
     }
 }

@@ -126,8 +126,7 @@ pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let (controller, to, version) = (OwnController::of(call), call.reply_to(), call.version());
     Ok(Outcome::Delayed(Box::pin(async move {
         let requested = request.topic_partitions.clone().unwrap_or_default();
-        let result =
-            controller.submit(request.timeout_ms, move |cx| cx.controller.view().elect_leaders(&request));
+        let result = controller.submit(request.timeout_ms, move |cx| cx.controller.elect_leaders(&request));
         let mut body = result.await?.unwrap_or_else(|error| {
             let with_error = |&partition_id: &i32| PartitionResult {
                 partition_id,

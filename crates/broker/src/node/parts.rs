@@ -196,9 +196,12 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     services.start_plugins();
     services.schemas.attach(controller);
     services.tier.iter().for_each(|tier| tier.start(controller));
-    // The history shares this task's timer, so that it adds no wake-up.
+    // The history and the quorum's alarms share this task's timer, so that they add no wake-up.
     let sampled = services.clone();
-    let disks = stalled_disks::watch(controller.clone(), move || sampled.sample_history_if_due());
+    let disks = stalled_disks::watch(controller.clone(), move || {
+        sampled.sample_history_if_due();
+        sampled.controller().update_quorum_alarms(&sampled.controller().quorum().status());
+    });
     supervise::spawn(lifecycle, "stalled disk watch", disks);
     let prefetcher = services.clone();
     supervise::spawn(lifecycle, "producer id task", async move {

@@ -49,6 +49,8 @@ impl Services {
             (seen.leader, seen.epoch) = (led_by(&status), status.epoch);
             seen.voters = status.voters.iter().map(|voter| voter.key.id).collect();
             seen.voters.sort_unstable();
+            host.update_quorum_alarms(&status);
+            seen.notices.extend(host.ignored_min_isr());
             quorum = host.quorum_obstacle(&status, phase >= Phase::Running);
         }
         seen.notices.extend(fault_tolerance(seen.voters.len()));

@@ -11,6 +11,7 @@ use ottla_status::report::{
     ConnectedClient, DiskLevel, HistoryReport, NodeConnections, NodeDisk, NodeReport, TopicsReport,
 };
 
+use crate::alarms::Alarm;
 use crate::lifecycle::clock::wall_ms;
 use crate::security;
 use crate::services::Services;
@@ -86,7 +87,9 @@ impl Services {
             ]
             .concat(),
         );
-        report.refusals = first(security::refusals(&self.replicas.brokers().alarms));
+        let alarms = &self.replicas.brokers().alarms;
+        report.refusals =
+            first([security::refusals(alarms), alarms.messages(Alarm::OtherQuorum, "")].concat());
         report.connections = self.network.threads().values().map(|it| connections(&it.lock())).sum();
         [report.bytes_in_per_second, report.bytes_out_per_second, report.records_in_per_second] =
             self.with_history(NodeHistory::rates).map(rounded);
