@@ -40,6 +40,7 @@ usage: ottla COMMAND [ARGUMENTS]
   schema list | get | register | check | diff | delete
   rebalance --plan | --execute                      balance replicas and leaders across the brokers
   node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
+  quorum recover --config FILE [--from DIR]*        rebuild a quorum that has lost most of its controllers
   check [-t TOPIC] [-p N]                           read and compare all replicas, and have damaged ones repaired
   repair -t TOPIC -p N [--yes]                      give up damaged records that no replica has
   backup run | list | verify | prune                copy a cluster continuously to S3, GCS, Azure or a folder

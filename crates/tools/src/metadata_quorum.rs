@@ -125,10 +125,7 @@ fn metadata_quorum(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let connect = async || {
             let (server, controller) = (ns.text("bootstrap_server"), ns.text("bootstrap_controller"));
-            // For `add-controller` the file is the controller's configuration, whose keys are not meant for
-            // the client.
-            let own = if command == "add-controller" { Properties::new() } else { properties.clone() };
-            let cluster = runtime::open_either(server, controller, &own).await;
+            let cluster = runtime::open_either(server, controller, &properties).await;
             Ok::<_, Stop>(cluster.map_err(|exception| exception.calling("listNodes"))?)
         };
         match command {

@@ -141,6 +141,12 @@ impl Members {
         Ok(order)
     }
 
+    /// Returns whether the quorum, without the voters `removed`, keeps a caught-up majority if any one voter fails.
+    pub(super) fn tolerates_failure(&self, removed: &BTreeSet<i32>) -> bool {
+        let voters = || self.voters.iter().filter(|(id, _)| !removed.contains(id));
+        2 * voters().filter(|(_, voter)| voter.is_caught_up).count().saturating_sub(1) > voters().count()
+    }
+
     /// Returns whether the current voters keep a caught-up majority if the nodes `ids` stop.
     pub(super) fn survives_stop(&self, ids: &BTreeSet<i32>) -> bool {
         2 * self.voters.iter().filter(|(id, voter)| voter.is_caught_up && !ids.contains(id)).count()
@@ -158,6 +164,18 @@ mod tests {
             is_caught_up: *is_caught_up,
         };
         Members { voters: (1..).zip(caught_up.iter().map(voter)).collect(), ..Members::default() }
+    }
+
+    #[test]
+    fn only_the_removal_of_a_running_voter_ends_the_fault_tolerance() {
+        let tolerates = |caught_up: &[bool], id: i32| {
+            [BTreeSet::new(), BTreeSet::from([id])]
+                .map(|removed| quorum(caught_up, 1).tolerates_failure(&removed))
+        };
+        assert_eq!(tolerates(&[true; 3], 1), [true, false]);
+        assert_eq!(tolerates(&[true; 4], 1), [true, true]);
+        assert_eq!(tolerates(&[false, true, true], 1), [false, false]);
+        assert_eq!(tolerates(&[false, true, true, true], 1), [false, true]);
     }
 
     #[test]

@@ -30,6 +30,8 @@ pub struct Removal {
     pub drain: Plan,
     /// The voters among the nodes, in the order of their removal.
     pub voters: Vec<i32>,
+    /// Whether the quorum survives the loss of a running voter now, but not afterwards.
+    pub ends_fault_tolerance: bool,
     /// The nodes that are in the cluster or still have replicas.
     pub known: BTreeSet<i32>,
     /// All brokers and quorum members of the cluster.
@@ -47,14 +49,16 @@ impl Admin {
         let (cluster, leaving) = (&self.cluster, Drain { ids: ids.clone(), allow_fewer_racks });
         let members = Members::fetch_settled(cluster).await.map_err(Error::failed)?;
         let work = drain::Plan::fetch(cluster, &members, &leaving, observer).await.map_err(Error::failed)?;
-        let voters = removable_voters(cluster, ids).await.map_err(Error::failed)?.1;
+        let (quorum, voters) = removable_voters(cluster, ids).await.map_err(Error::failed)?;
+        let ends_fault_tolerance =
+            quorum.tolerates_failure(&BTreeSet::new()) && !quorum.tolerates_failure(ids);
         let known = &work.known_ids(&members) & ids;
         let drain = Plan {
             goal: Goal::Drain { ids: leaving.ids, allow_fewer_racks },
             work,
             awaited: BTreeSet::new(),
         };
-        Ok(Removal { drain, voters, known, members: members.ids() })
+        Ok(Removal { drain, voters, ends_fault_tolerance, known, members: members.ids() })
     }
 
     /// Drains nodes, removes them from the quorum, waits until an operator has stopped them, and unregisters them. It resumes an

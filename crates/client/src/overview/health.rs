@@ -1,5 +1,7 @@
 //! Cluster health rules, shared by the command-line tools and the console.
 
+use std::collections::BTreeMap;
+
 use ottla_base::sort::StableSort;
 
 use super::{Broker, Member, PartitionHealth, Quorum, View};
@@ -79,14 +81,33 @@ impl View {
                 out.push((health, format!("{count} {noun} {what}: {}{more}", some.join(", "))));
             }
         }
+        let away = self.voters_away();
         for broker in self.brokers.iter().filter(|broker| broker.fenced) {
             let how = match self.state_of(broker) {
                 "down" => "is not responding",
                 _ => "is fenced",
             };
-            out.push((Health::Degraded, format!("broker {} ({}) {how}", broker.id, broker.address)));
+            let Broker { id, address, .. } = broker;
+            let mut problem = format!("broker {id} ({address}) {how}");
+            let mut members = self.quorum.iter().filter(|it| it.leader >= 0).flat_map(|it| &it.members);
+            if members.any(|member| member.id == *id && member.votes) && !away.contains(id) {
+                problem += &format!(
+                    ", but its controller runs; if it is no longer a broker, run kafka-cluster.sh unregister --id {id}"
+                );
+            }
+            out.push((Health::Degraded, problem));
         }
-        let away = self.voters_away();
+        let mut by_address: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for broker in self.brokers.iter().filter(|broker| !broker.fenced) {
+            by_address.entry(&broker.address).or_default().push(broker.id);
+        }
+        for (address, ids) in by_address.into_iter().filter(|(_, ids)| ids.len() > 1) {
+            let problem = format!(
+                "the brokers {ids:?} all advertise {address}, so clients reach only one of them; give each its own \
+                 advertised.listeners"
+            );
+            out.push((Health::Down, problem));
+        }
         if self.quorum.as_ref().is_some_and(|quorum| quorum.leader >= 0) && !away.is_empty() {
             let ids: Vec<String> = away.iter().map(ToString::to_string).collect();
             let (s, are) = if away.len() == 1 { ("", "is") } else { ("s", "are") };
@@ -113,12 +134,13 @@ impl View {
         }
     }
 
-    /// Returns the voters that have not caught up recently or whose broker is fenced.
+    /// Returns the voters that have not caught up recently. A fenced broker alone is no proof: the node may now be only a controller.
     pub fn voters_away(&self) -> Vec<i32> {
         let Some(quorum) = &self.quorum else { return Vec::new() };
         let is_fenced = |id| self.brokers.iter().any(|broker| broker.id == id && broker.fenced);
-        let is_away =
-            |member: &&Member| quorum.behind_ms(member) > VOTER_UNAVAILABLE_MS || is_fenced(member.id);
+        let is_away = |member: &&Member| {
+            quorum.behind_ms(member) > if is_fenced(member.id) { PROBE_LAG_MS } else { VOTER_UNAVAILABLE_MS }
+        };
         let voters = quorum.members.iter().filter(|member| member.votes && member.id != quorum.leader);
         voters.filter(is_away).map(|member| member.id).collect()
     }

@@ -81,11 +81,14 @@ fn the_quorum_survives_what_its_living_voters_survive() {
             .1
             .starts_with("controllers 2, 3 are unavailable: the metadata quorum has no majority")
     );
-    // Five voters. A voter whose broker is fenced counts as unavailable immediately.
-    let five = (1..=5).map(|id| member(id, 100_000));
-    view.quorum = Some(quorum(five.collect()));
+    // Five voters. One whose broker is fenced counts as unavailable sooner, but not while it fetches.
+    let five = |third| (1..=5).map(|id| member(id, if id == 3 { third } else { 100_000 })).collect();
+    view.quorum = Some(quorum(five(98_500)));
     view.brokers[2].fenced = true;
     assert_eq!((view.survives(), view.voters_away()), (Some(1), vec![3]));
+    view.quorum = Some(quorum(five(99_600)));
+    assert_eq!((view.survives(), view.voters_away()), (Some(2), vec![]));
+    assert!(view.problems().iter().any(|(_, what)| what.ends_with("kafka-cluster.sh unregister --id 3")));
     // A single voter.
     view.quorum = Some(quorum(vec![member(1, 100_000)]));
     assert_eq!(view.survives(), Some(0));

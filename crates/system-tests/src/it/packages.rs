@@ -437,11 +437,6 @@ fn advertised_alone() -> Result<()> {
 
 fn refusals() -> Result<()> {
     let image = Image::make("container-refused")?;
-    let given = [("KAFKA_PROCESS_ROLES", "controller"), ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://a:1")];
-    expect_failure(
-        &mut image.run(&given),
-        &["KAFKA_ADVERTISED_LISTENERS is not supported on a KRaft controller."],
-    )?;
     expect_failure(image.run(&[]).arg("kafka-topics.sh"), &["'kafka-topics.sh' is not NAME=value"])?;
     // An incomplete configuration fails with the node's own error, before anything is formatted.
     expect_failure(&mut image.run(&[("KAFKA_NODE_ID", "1")]), &["process.roles"])

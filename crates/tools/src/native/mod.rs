@@ -17,6 +17,7 @@ mod mirror;
 mod node;
 mod notices;
 mod outcomes;
+mod quorum;
 mod rebalance;
 mod schema;
 mod status;
@@ -53,6 +54,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "mirror" => |args| run("mirror", args, mirror::run),
         "node" => |args| run("node", args, node::run),
         "produce" => |args| run("produce", args, cat::produce),
+        "quorum" => |args| run("quorum", args, quorum::run),
         "rebalance" => |args| run("rebalance", args, rebalance::run),
         "repair" => |args| run("repair", args, damage::repair),
         "restore" => |args| run("restore", args, backup::restore),

@@ -147,6 +147,10 @@ async fn execute(
     let targets = proposed.iter().map(|(at, replicas)| (at.clone(), Some(replicas.clone()))).collect();
     let errors = server::alter(cluster, targets, !fixed).await?;
     if !errors.is_empty() {
+        // No `--verify` follows a command that has started nothing.
+        if (throttle >= 0 || dir_throttle >= 0) && ongoing.is_empty() && errors.len() == proposed.len() {
+            clear_throttles(cluster, spec, out).await?;
+        }
         return Err(terse(format!("Error reassigning partition(s):\n{}", lines(&errors))));
     }
     let names: Vec<&TopicPartition> = proposed.keys().collect();

@@ -217,6 +217,17 @@ pub(super) async fn throttle_topics(
     Ok(Admin::new(cluster).alter_configs(throttles.iter().map(of).collect(), false).await?)
 }
 
+/// Returns the brokers that are up. Only a broker itself takes a change of its configuration.
+fn running(cluster: &Cluster, brokers: &BTreeSet<i32>) -> Vec<String> {
+    let nodes = cluster.nodes();
+    let (up, down): (Vec<i32>, Vec<i32>) =
+        brokers.iter().partition(|id| nodes.iter().any(|node| node.id == **id && !node.fenced));
+    for id in down {
+        ottla_cli::runtime::warn(format!("broker {id} is down, so its throttle rates stay as they are"));
+    }
+    up.iter().map(i32::to_string).collect()
+}
+
 /// Sets the brokers' throttle rates.
 pub(super) async fn throttle_brokers(
     cluster: &Cluster,
@@ -224,7 +235,7 @@ pub(super) async fn throttle_brokers(
     keys: &[&'static str],
     rate: i64,
 ) -> Result<(), Failure> {
-    set(cluster, Broker, brokers.iter().map(i32::to_string).collect(), keys, Some(rate)).await
+    set(cluster, Broker, running(cluster, brokers), keys, Some(rate)).await
 }
 
 /// Removes the brokers' throttle rates.
@@ -233,7 +244,7 @@ pub(super) async fn clear_broker_throttles(
     brokers: &BTreeSet<i32>,
 ) -> Result<(), Failure> {
     let keys = [&Throttles::REPLICATION_RATES[..], &[Throttles::LOG_DIR_RATE]].concat();
-    set(cluster, Broker, brokers.iter().map(i32::to_string).collect(), &keys, None).await
+    set(cluster, Broker, running(cluster, brokers), &keys, None).await
 }
 
 /// Removes the topics' lists of throttled replicas.

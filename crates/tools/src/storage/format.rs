@@ -144,11 +144,26 @@ pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
 }
 
 fn voter_set(listener: &str, voters: &[(i32, String, u16, Uuid)]) -> VoterSet {
-    VoterSet::from_voters(voters.iter().map(|(id, host, port, directory)| Voter {
-        key: ReplicaKey::new(*id, *directory),
-        endpoints: Endpoints::single(listener, HostPort::new(host.as_str(), *port)),
-        kraft_versions: VersionRange { min: 0, max: 1 },
+    VoterSet::from_voters(voters.iter().map(|(id, host, port, directory)| {
+        voter(ReplicaKey::new(*id, *directory), listener, HostPort::new(host.as_str(), *port))
     }))
+}
+
+fn voter(key: ReplicaKey, listener: &str, at: HostPort) -> Voter {
+    Voter { key, endpoints: Endpoints::single(listener, at), kraft_versions: VersionRange { min: 0, max: 1 } }
+}
+
+fn controller_address(config: &NodeConfig) -> Result<HostPort, String> {
+    let listeners = &config.listeners;
+    let own = listeners.advertised_controllers.first().or_else(|| listeners.controllers().next());
+    let own = own.ok_or("No controller listeners found.")?;
+    Ok(HostPort::new(own.host.as_deref().unwrap_or("localhost"), own.port))
+}
+
+/// Returns a controller's entry for a voter set.
+pub(crate) fn own_voter(config: &NodeConfig, directory_id: Uuid) -> Result<Voter, String> {
+    let listener = config.listeners.controller_names.first().map_or("", String::as_str);
+    Ok(voter(ReplicaKey::new(config.node_id, directory_id), listener, controller_address(config)?))
 }
 
 fn cannot(dir: &Path, action: &str, error: &std::io::Error) -> FormatError {
@@ -343,14 +358,25 @@ fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, St
         if !config.roles.controller {
             return Err("You can only use --standalone on a controller.".into());
         }
-        let listeners = &config.listeners;
-        let own = listeners.advertised_controllers.first().or_else(|| listeners.controllers().next());
-        let own = own.ok_or("No controller listeners found.")?;
-        let host = own.host.clone().unwrap_or_else(|| "localhost".to_owned());
-        return Ok(Voters::First(vec![(config.node_id, host, own.port, uuid_text::random())]));
+        let HostPort { host, port } = controller_address(config)?;
+        if config.quorum.bootstrap_servers.len() > 1 {
+            eprintln!(
+                "warning: --standalone starts a new quorum. Use it on only one node, and never for a disk that replaces a lost one; \
+                 format the other controllers with --no-initial-controllers"
+            );
+        }
+        return Ok(Voters::First(vec![(config.node_id, host, port, uuid_text::random())]));
     }
     if config.roles.controller {
-        return Err("Because controller.quorum.voters is not set on this controller, you must specify one of the following: --standalone, --initial-controllers, or --no-initial-controllers.\n    next: for a first or only node: bin/kafka-storage.sh format --standalone -t ID -c FILE".into());
+        let next = match config.quorum.bootstrap_servers.len() {
+            0 | 1 => "for a first or only node: bin/kafka-storage.sh format --standalone -t ID -c FILE",
+            _ => {
+                "for a new cluster, give every controller the same --initial-controllers, as ottla config init prints it; to join a running one, use --no-initial-controllers"
+            }
+        };
+        return Err(format!(
+            "Because controller.quorum.voters is not set on this controller, you must specify one of the following: --standalone, --initial-controllers, or --no-initial-controllers.\n    next: {next}"
+        ));
     }
     Ok(Voters::Elsewhere)
 }

@@ -13,6 +13,7 @@ use ottla_cli::runtime;
 use ottla_records::uuid_text;
 
 pub(crate) use arguments::about_mapped_release;
+pub(crate) use format::own_voter;
 pub use format::{
     DirectoryNameError, FormatError, FormatPlan, Formatted, Voters, check_directory_name, format,
 };

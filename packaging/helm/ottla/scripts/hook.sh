@@ -71,7 +71,7 @@ create_users() {
 
 drain_nodes() {
   # shellcheck disable=SC2086
-  ottla node remove $REMOVE_NODES --yes --no-wait --throttle "$REMOVE_THROTTLE"
+  ottla node remove $REMOVE_NODES --yes --allow-fragile-quorum --no-wait --throttle "$REMOVE_THROTTLE"
 }
 
 # Whether the values that are in effect remove the same nodes as this Job.
@@ -88,7 +88,7 @@ drain_nodes_before_sync() {
 unregister_nodes() {
   retry is_removal_applied >/dev/null
   # shellcheck disable=SC2086
-  retry ottla node remove $REMOVE_NODES --yes &
+  retry ottla node remove $REMOVE_NODES --yes --allow-fragile-quorum &
   while kill -0 $! 2>/dev/null; do
     # A later change may have brought the nodes back. The command ends with the container.
     is_removal_applied >/dev/null || fail "stopped removing the nodes $REMOVE_NODES, because removeNodes has changed."

@@ -21,7 +21,8 @@ fn is_registered(rig: &Rig, id: i32) -> Result<bool> {
 
 /// Removes a running node, which is stopped when the command asks for that.
 fn remove_running(rig: &mut Rig, id: i32) -> Result<()> {
-    let mut command = rig.spawn(&format!("node remove {id} --yes"), &format!("stop node {id} now"))?;
+    let mut command =
+        rig.spawn(&format!("node remove {id} --yes --allow-fragile-quorum"), &format!("stop node {id} now"))?;
     rig.nodes.stop(id)?;
     let status = command.wait(LIMIT)?;
     let output = std::fs::read_to_string(rig.nodes.dir().join("command.log"))?;
@@ -145,6 +146,7 @@ pub(super) fn dead_and_controllers() -> Result<()> {
 
     let active = rig.nodes.controller()?;
     let others: Vec<i32> = (5..=7).filter(|id| *id != active).collect();
+    fails(&mut rig.command(&format!("node remove {active} --yes"))?, &["--allow-fragile-quorum"])?;
     rig.nodes.kill(others[0])?;
     until("the dead voter is seen to lag", LIMIT, || {
         Ok(rig.run(&format!("node remove {active} --plan")).is_err())
@@ -154,7 +156,10 @@ pub(super) fn dead_and_controllers() -> Result<()> {
     rig.start(&others[..1])?;
     // It joins again while it runs, so it is removed a second time.
     remove_running(&mut rig, active)?;
-    fails(&mut rig.command(&format!("node remove {} --yes", others[0]))?, &["do not stop", "auto.join"])?;
+    fails(
+        &mut rig.command(&format!("node remove {} --yes --allow-fragile-quorum", others[0]))?,
+        &["do not stop", "auto.join"],
+    )?;
     ledger.until_more(30)?;
     ledger.close(&rig.nodes)?;
     rig.nodes.no_panic()

@@ -25,7 +25,7 @@ use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 21] = [
+pub(crate) const OWN: [&str; 22] = [
     "backup",
     "check",
     "completion",
@@ -40,6 +40,7 @@ pub(crate) const OWN: [&str; 21] = [
     "mirror",
     "node",
     "produce",
+    "quorum",
     "rebalance",
     "repair",
     "restore",

@@ -48,7 +48,11 @@ pub(super) async fn run_undo(arguments: &Nodes) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) async fn run_remove(arguments: &Leaving, no_wait: bool) -> Result<(), String> {
+pub(super) async fn run_remove(
+    arguments: &Leaving,
+    no_wait: bool,
+    allow_fragile_quorum: bool,
+) -> Result<(), String> {
     let admin = Admin::new(&join(&arguments.nodes.bootstrap).await?);
     let (ids, allow_fewer_racks) = (arguments.nodes.ids(), arguments.allow_fewer_racks);
     let removal = admin.plan_removal(&ids, allow_fewer_racks, &mut Terminal::default()).await?;
@@ -61,6 +65,13 @@ pub(super) async fn run_remove(arguments: &Leaving, no_wait: bool) -> Result<(),
             admin.unregister_nodes(&ids, &mut Terminal::default()).await?;
         }
         return Ok(());
+    }
+    if removal.ends_fault_tolerance && !allow_fragile_quorum {
+        return Err(format!(
+            "cannot remove {}: the quorum tolerates the failure of a controller now, and would not afterwards\n    next: add a \
+             controller first (kafka-metadata-quorum add-controller), or accept it with --allow-fragile-quorum",
+            named(&removal.voters)
+        ));
     }
     print(&removal.drain, arguments);
     if !removal.voters.is_empty() {

@@ -35,6 +35,9 @@ enum Command {
         /// Exit as soon as the nodes may be stopped. Run the command again afterwards.
         #[arg(long)]
         no_wait: bool,
+        /// Accept a quorum that no longer tolerates the failure of a controller.
+        #[arg(long)]
+        allow_fragile_quorum: bool,
     },
 }
 
@@ -95,7 +98,9 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
             Command::Check(arguments) => return end(check::run(arguments).await),
             Command::Drain(leaving) => drain::run(leaving).await,
             Command::Undrain(nodes) => drain::run_undo(nodes).await,
-            Command::Remove { leaving, no_wait } => drain::run_remove(leaving, *no_wait).await,
+            Command::Remove { leaving, no_wait, allow_fragile_quorum } => {
+                drain::run_remove(leaving, *no_wait, *allow_fragile_quorum).await
+            }
         };
         end(done.map(|()| ExitCode::SUCCESS))
     })

@@ -79,7 +79,13 @@ enum Command {
         configs: Vec<String>,
     },
     /// Change the replication factor, keeping the leader and preferring in-sync replicas.
-    SetRf { name: String, replicas: usize },
+    SetRf {
+        name: String,
+        replicas: usize,
+        /// Do not ask for confirmation before replicas are deleted.
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 pub(super) fn run(arguments: Arguments) -> ExitCode {
@@ -168,11 +174,19 @@ async fn work(cluster: &Cluster, arguments: &Arguments) -> Result<ExitCode, Stri
                 result => outcomes.record(Operation::plain("topic", name, "set"), result.err()),
             }
         }
-        Command::SetRf { name, replicas } => {
+        Command::SetRf { name, replicas, yes } => {
             let topics = topics(cluster, std::slice::from_ref(name)).await?;
             let brokers: Vec<i32> = cluster.nodes().iter().map(|node| node.id).collect();
             let placed =
                 topics.first().map_or(Ok(Vec::new()), |topic| place::place(topic, &brokers, *replicas))?;
+            let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+            let deleted: usize = partitions.map(|it| it.replica_nodes.len().saturating_sub(*replicas)).sum();
+            if deleted > 0 && !yes {
+                eprintln!(
+                    "this deletes {deleted} of the replicas of {name}; each partition keeps {replicas}"
+                );
+                super::confirm()?;
+            }
             let targets =
                 placed.into_iter().map(|(index, to)| (TopicPartition::new(name.as_str(), index), Some(to)));
             for (at, result) in admin.alter_reassignments(&targets.collect(), true).await? {
