@@ -74,14 +74,23 @@ impl World {
                     self.step(leader, |replica, time| replica.resign(time, replica.node().epoch()));
                 }
             }
-            FaultKind::Snapshot => self.begin_snapshot(node),
-            FaultKind::VoterChange => self.change_voters(node),
+            // Two logs can be compared only while they overlap.
+            FaultKind::Snapshot if !self.hosts[node].is_refounded() => self.begin_snapshot(node),
+            FaultKind::VoterChange if !self.has_mistake() => self.change_voters(node),
+            FaultKind::MoveAll if self.random.chance(200) && !self.has_mistake() => self.move_all(),
+            FaultKind::Refound => self.refound(node),
+            FaultKind::Misadvertise => self.misadvertise(node),
             FaultKind::Move if up && self.may_move() => {
                 self.hosts[node].kill();
                 self.hosts[node].moves = (self.hosts[node].moves + 1) % 50;
                 self.come_back(node);
             }
-            FaultKind::Kill | FaultKind::Shutdown | FaultKind::Move => {}
+            FaultKind::Kill
+            | FaultKind::Shutdown
+            | FaultKind::Snapshot
+            | FaultKind::VoterChange
+            | FaultKind::Move
+            | FaultKind::MoveAll => {}
         }
     }
 
@@ -89,6 +98,7 @@ impl World {
     pub fn heal(&mut self) {
         self.writing = false;
         self.network.heal();
+        self.correct_mistake();
         self.note(format_args!("fault injection ends"));
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];
@@ -105,7 +115,7 @@ impl World {
         self.come_back(node);
     }
 
-    fn come_back(&mut self, node: usize) {
+    pub(crate) fn come_back(&mut self, node: usize) {
         let after = self.random.between(50, 6_000);
         self.post(after, Event::Start { node });
     }
@@ -130,12 +140,14 @@ impl World {
 
     /// Returns the number of voters, if the committed voter set has the current address of each.
     ///
-    /// Voters find each other by the addresses in the log. If a majority moved before the log recorded it, or
-    /// one moved while others were removed, no leader could be elected again. So changes are made one at a
-    /// time, as an operator would.
-    fn addresses_are_known(&self) -> Option<usize> {
+    /// Voters find each other by the addresses in the log, and by the bootstrap servers. Those are only the first voters, unless
+    /// the plan has [`FaultKind::MoveAll`].
+    pub(crate) fn addresses_are_known(&self) -> Option<usize> {
         let leader = self.leader().and_then(|leader| self.hosts[leader].replica.as_ref());
         let node = leader?.node();
+        if !self.plan.dynamic {
+            return Some(self.plan.voters);
+        }
         let voters = node.voters_at(node.high_watermark()? - 1)?;
         let right = voters == node.voters()
             && voters.iter().all(|voter| *voter == self.hosts[voter.key.id as usize - 1].voter());

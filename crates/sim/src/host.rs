@@ -20,6 +20,8 @@ const EPOCH_MS: i64 = 1_700_000_000_000;
 pub const PORT: u16 = 9000;
 /// The first port of the bootstrap addresses, which keep working when a node moves.
 pub const ALIAS_PORT: u16 = 8000;
+/// The first of the advertised ports at which nothing listens.
+pub const WRONG_PORT: u16 = 20_000;
 
 /// One node.
 pub struct Host {
@@ -45,6 +47,10 @@ pub struct Host {
     pub skew_ms: i64,
     /// The number of address changes.
     pub moves: u16,
+    /// Whether it advertises an address at which nothing listens.
+    pub is_misadvertised: bool,
+    /// Its own disk, while it runs on that of a second quorum.
+    shelved: Option<SimDisk>,
     /// The index of the last disk call that was scheduled to fail.
     failing_call: Option<u64>,
 }
@@ -62,18 +68,25 @@ fn voter(index: usize, moves: u16) -> Voter {
     }
 }
 
+/// Returns a new disk, with the first voters of a dynamic quorum if there are any.
+fn formatted(voters: Option<VoterSet>) -> anyhow::Result<SimDisk> {
+    let disk = SimDisk::new();
+    disk.create_dir(Path::new(DIRECTORY))?;
+    disk.sync_dir(Path::new("/"))?;
+    if let Some(voters) = voters {
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        ottla_quorum::format::write_first_voters(&shared, Path::new(DIRECTORY), 1, voters, EPOCH_MS)?;
+        disk.sync_all(Path::new("/"))?;
+    }
+    Ok(disk)
+}
+
 impl Host {
     /// Creates a stopped node with a formatted disk.
     pub fn new(index: usize, plan: &Plan) -> anyhow::Result<Host> {
-        let disk = SimDisk::new();
-        disk.create_dir(Path::new(DIRECTORY))?;
-        disk.sync_dir(Path::new("/"))?;
-        if plan.dynamic && index < plan.voters {
-            let voters = VoterSet::from_voters((0..plan.voters).map(|index| voter(index, 0)));
-            let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-            ottla_quorum::format::write_first_voters(&shared, Path::new(DIRECTORY), 1, voters, EPOCH_MS)?;
-            disk.sync_all(Path::new("/"))?;
-        }
+        let first_voters = (0..plan.voters).map(|index| voter(index, 0));
+        let disk =
+            formatted((plan.dynamic && index < plan.voters).then(|| VoterSet::from_voters(first_voters)))?;
         Ok(Host {
             index,
             disk,
@@ -87,6 +100,8 @@ impl Host {
             sync_ms: 0,
             skew_ms: 0,
             moves: 0,
+            is_misadvertised: false,
+            shelved: None,
             failing_call: None,
         })
     }
@@ -103,7 +118,41 @@ impl Host {
 
     /// This node as a voter.
     pub fn voter(&self) -> Voter {
-        voter(self.index, self.moves)
+        let mut own =
+            voter(self.index, if self.is_misadvertised { (WRONG_PORT - PORT) / 100 } else { self.moves });
+        if self.is_refounded() {
+            own.key.directory = Some(Uuid::from_u128(0x2000));
+        }
+        own
+    }
+
+    /// Whether it runs as the only voter of a second quorum.
+    pub fn is_refounded(&self) -> bool {
+        self.shelved.is_some()
+    }
+
+    /// Returns the disk with its log of the first quorum.
+    pub fn own_disk(&self) -> &SimDisk {
+        self.shelved.as_ref().unwrap_or(&self.disk)
+    }
+
+    /// Kills the process, and replaces its disk with one that is formatted as `--standalone` does.
+    pub fn refound(&mut self) -> anyhow::Result<()> {
+        self.kill();
+        self.clear_disk_faults();
+        self.shelved = Some(self.disk.clone());
+        self.disk = formatted(Some(VoterSet::from_voters([self.voter()])))?;
+        Ok(())
+    }
+
+    /// Kills the process, and restores its own disk and its advertised address.
+    pub fn correct(&mut self) {
+        self.kill();
+        self.clear_disk_faults();
+        self.is_misadvertised = false;
+        if let Some(disk) = self.shelved.take() {
+            self.disk = disk;
+        }
     }
 
     fn config(&self, plan: &Plan) -> Config {
@@ -113,7 +162,9 @@ impl Host {
         config.endpoints = own.endpoints;
         let voters = 0..plan.voters;
         if plan.dynamic {
-            let port = if plan.faults.contains(&FaultKind::Move) { ALIAS_PORT } else { PORT };
+            let moves_all = plan.faults.contains(&FaultKind::MoveAll);
+            let port = if moves_all || plan.faults.contains(&FaultKind::Move) { ALIAS_PORT } else { PORT };
+            let voters = if moves_all { 0..plan.nodes() } else { voters };
             config.bootstrap = voters.map(|voter| HostPort::new("node", port + voter as u16)).collect();
         } else {
             let addresses = voters.map(|i| (i as i32 + 1, HostPort::new("node", PORT + i as u16)));
@@ -123,7 +174,7 @@ impl Host {
         config.fetch_max_bytes = plan.fetch_bytes;
         config.fetch_snapshot_max_bytes = plan.fetch_bytes.max(40);
         // Observers of a static quorum are brokers: they do not sync what they fetch.
-        config.can_become_voter = plan.dynamic || self.index < plan.voters;
+        config.can_become_voter = plan.dynamic || self.index < plan.voters || self.is_refounded();
         config
     }
 

@@ -40,6 +40,7 @@ mod invariants;
 mod machine;
 pub mod mutants;
 mod network;
+mod operator;
 mod plan;
 mod proposals;
 mod queue;

@@ -138,7 +138,7 @@ impl Transport for Wire {
         // is sent.
         let durable = match &request {
             Request::Vote(vote) if !vote.pre_vote => Some(Durable::election(&self.disk)),
-            Request::Fetch(fetch) if fetch.offset != self.promised => {
+            Request::Fetch(fetch) if fetch.replica.id >= 0 && fetch.offset != self.promised => {
                 self.promised = fetch.offset;
                 Some(Durable::log(&self.disk))
             }

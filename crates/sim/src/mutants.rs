@@ -78,6 +78,12 @@ pub const MUTANTS: &[Mutant] = &[
     mutant("count-observers", "raft: observers count towards the high watermark", 400),
     mutant("truncate-too-little", "raft: truncation leaves one diverging record", 400),
     mutant("divergence-unchecked", "raft: the leader does not validate a follower's fetch position", 400),
+    mutant(
+        "same-epoch-same-history",
+        "raft: a batch with the same offset and epoch is taken for the same batch",
+        2000,
+    ),
+    mutant("address-unchecked", "raft: the leader stores a voter's new address without reaching it", 400),
     mutant("epoch-forgotten", "raft: a restarted node takes its epoch from the log alone", 400),
     mutant("resumes-lead", "raft: a restarted leader resumes leading in its old epoch", 400),
     mutant("two-changes", "raft: a voter change starts before the previous one is committed", 2000),
@@ -246,6 +252,11 @@ pub const MUTANTS: &[Mutant] = &[
     in_cluster(
         "logs-not-compared",
         "metadata: the last leader is elected after a crash of all replicas, although it has lost records",
+        2000,
+    ),
+    in_cluster(
+        "last-in-sync-trusted",
+        "metadata: without ELR, the last in-sync replica is elected after a crash, although it has lost records",
         2000,
     ),
     in_cluster("every-stop-is-clean", "metadata: an unclean shutdown is treated as clean", 400),

@@ -44,9 +44,15 @@ pub enum FaultKind {
     VoterChange,
     /// A node restarts under another address.
     Move,
+    /// All nodes restart under other addresses at once.
+    MoveAll,
+    /// A node is formatted as the only voter of a second quorum, or gets its disk back.
+    Refound,
+    /// A node restarts with an advertised address at which nothing listens, or with the right one again.
+    Misadvertise,
 }
 
-const ALL: [FaultKind; 18] = [
+const ALL: [FaultKind; 21] = [
     FaultKind::Kill,
     FaultKind::PowerCut,
     FaultKind::PowerCutInCall,
@@ -65,6 +71,9 @@ const ALL: [FaultKind; 18] = [
     FaultKind::Snapshot,
     FaultKind::VoterChange,
     FaultKind::Move,
+    FaultKind::MoveAll,
+    FaultKind::Refound,
+    FaultKind::Misadvertise,
 ];
 
 /// The whole plan of a run.
@@ -104,8 +113,10 @@ impl Plan {
         let voters = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5][random.index(10)];
         let observers = random.index(3);
         let keep = [250, 500, 800][random.index(3)];
-        let usable =
-            |fault: &FaultKind| dynamic || !matches!(fault, FaultKind::VoterChange | FaultKind::Move);
+        let usable = |fault: &FaultKind| {
+            use FaultKind::{Misadvertise, Move, MoveAll, VoterChange};
+            dynamic || !matches!(fault, VoterChange | Move | MoveAll | Misadvertise)
+        };
         let faults = ALL.into_iter().filter(usable).filter(|_| random.chance(keep)).collect();
         Plan {
             voters,

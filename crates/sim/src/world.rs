@@ -1,6 +1,6 @@
 //! The event loop of the quorum simulation, which runs on one thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Arguments;
 
 use ottla_quorum::{QuorumError, Replica, Time};
@@ -67,6 +67,12 @@ pub struct World {
     pub random: Random,
     /// Whether proposals and faults continue.
     pub writing: bool,
+    /// The nodes that have had a high watermark, and so know a committed record after any restart.
+    pub(crate) has_stored_commit: BTreeSet<usize>,
+    /// The ids of the nodes that have led a second quorum.
+    pub(crate) ever_refounded: BTreeSet<i32>,
+    /// For each node and port, the incarnation that has served its last fetch there.
+    fetched_from: BTreeMap<(usize, u16), u64>,
     queue: Queue<Event>,
     sequence: u64,
     tickets: BTreeMap<u64, Ticket>,
@@ -90,6 +96,9 @@ impl World {
             trace: Trace::new(keep),
             random,
             writing: true,
+            has_stored_commit: BTreeSet::new(),
+            ever_refounded: BTreeSet::new(),
+            fetched_from: BTreeMap::new(),
             queue: Queue::new(),
             sequence: 0,
             tickets: BTreeMap::new(),
@@ -129,6 +138,7 @@ impl World {
     pub fn leader(&self) -> Option<usize> {
         let leads = |index: usize| self.hosts[index].replica.as_ref().filter(|it| it.node().is_leader());
         (0..self.hosts.len())
+            .filter(|index| !self.hosts[*index].is_refounded())
             .filter_map(|index| leads(index).map(|replica| (replica.node().epoch(), index)))
             .max()
             .map(|(_, index)| index)
@@ -190,6 +200,16 @@ impl World {
                 self.post(after, Event::Response { to: from, incarnation, correlation, response: None });
             }
             return;
+        }
+        // A restart breaks the connections, which fails the next fetch.
+        if let Request::Fetch(fetch) = &request
+            && self
+                .fetched_from
+                .insert((from, port), host.incarnation)
+                .is_some_and(|it| it != host.incarnation)
+            && fetch.replica.id >= 0
+        {
+            return self.post(1, Event::Response { to: from, incarnation, correlation, response: None });
         }
         let line = words::request(&request);
         self.note(format_args!("{} -> {} #{correlation} {line}", from + 1, to + 1));
@@ -284,10 +304,22 @@ impl World {
     /// Processes the outputs of a successful step and checks the invariants.
     fn settle(&mut self, node: usize, took: i64) {
         self.handle_outputs(node, took);
-        let World { hosts, invariants, .. } = self;
+        if !self.hosts[node].is_refounded() {
+            self.check_operator(node);
+        }
+        self.keep_logs_comparable();
+        let World { hosts, invariants, has_stored_commit, .. } = self;
         let Some(replica) = &hosts[node].replica else { return };
-        let log_end = |id: i32| durable::log_end(&hosts[id as usize - 1].disk);
-        invariants.look(node, replica.node(), &log_end);
+        let log_end = |id: i32| durable::log_end(hosts[id as usize - 1].own_disk());
+        if !hosts[node].is_refounded() {
+            invariants.look(node, replica.node(), &log_end);
+            if replica.node().high_watermark() > Some(0)
+                && hosts[node].disk.is_on()
+                && !hosts[node].disk_fault_occurred()
+            {
+                has_stored_commit.insert(node);
+            }
+        }
         let status = (replica.node().epoch(), replica.node().role().name(), replica.node().log().end());
         let (wake, stopped) = (replica.node().next_timeout(), replica.stopped());
         let watermark = replica.node().high_watermark().unwrap_or(-1);
@@ -331,9 +363,12 @@ impl World {
     }
 
     fn handle_output(&mut self, node: usize, output: Output, took: i64) {
+        self.check_history(node, &output);
+        let is_refounded = self.hosts[node].is_refounded();
         match output {
+            Output::Committed { .. } if is_refounded => {}
             Output::Request { to, correlation, request, durable } => {
-                match (&request, durable) {
+                match (&request, durable.filter(|_| !is_refounded)) {
                     (Request::Vote(vote), Some(durable)) => {
                         self.invariants.vote_granted(node, vote.candidate, vote.epoch, &durable);
                     }
@@ -415,6 +450,9 @@ impl World {
     pub fn propose_at(&mut self, node: usize) {
         if self.hosts[node].held_until > self.now {
             return;
+        }
+        if self.hosts[node].is_refounded() {
+            return self.propose_foreign(node);
         }
         self.proposals += 1;
         let number = self.proposals;

@@ -112,7 +112,7 @@ impl LifecycleHost for Broker<'_> {
             cluster_id: "simulated".to_owned(),
             incarnation_id: self.incarnation_id,
             listeners: vec![Listener { name, host, port: 9092, security_protocol: 0 }],
-            features: features::registered(),
+            features: [features::registered(), vec![features::static_min_isr(1)]].concat(),
             log_dirs: vec![self.dir.0],
             previous_broker_epoch: self.previous_epoch,
             ..BrokerRegistrationRequest::default()

@@ -424,8 +424,7 @@ impl Plan {
         let replicas = [2, 3, 3, 3][random.index(4)];
         let keep = [150, 300, 600][random.index(3)];
         let usable = |fault: &FaultKind| match fault {
-            FaultKind::PowerCut | FaultKind::PowerCutInCall => elr,
-            FaultKind::DiskSwap => elr && brokers > 0,
+            FaultKind::DiskSwap => brokers > 0,
             _ => true,
         };
         let faults = ALL.into_iter().filter(usable).filter(|_| random.chance(keep)).collect();

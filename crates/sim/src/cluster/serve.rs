@@ -260,7 +260,10 @@ impl World {
             // A delayed request that can complete must have been woken.
             let wakes = |is_due: bool, unless: Option<Change>, what: &str| {
                 let is_woken = change.is_some() && change != unless;
-                assert!(is_woken || !is_due, "invariant 45 broken: a {what} of {key:?} was not woken");
+                assert!(
+                    is_woken || !is_due,
+                    "invariant 45 broken: a {what} of {key:?} at {id} was not woken"
+                );
             };
             for waiting in std::mem::take(&mut partition.waiting) {
                 let (epoch, required) = (waiting.leader_epoch, waiting.required);

@@ -19,8 +19,7 @@ macro_rules! exemptions {
 }
 
 exemptions! {
-    TooManyStorageFaults: "Too many storage faults", "13", "An election from `last_known_elr` counts as an unclean one if at least `min.insync.replicas` replicas have had a storage fault, and have not been in a full ISR since.";
-    NoElr: "No ELR", "13", "Without ELR, the election of the last member of the ISR counts as an unclean one if it has had a storage fault.";
+    TooManyStorageFaults: "Too many storage faults", "13", "An election after a crash of all in-sync replicas counts as an unclean one if at least `min.insync.replicas` replicas have had a storage fault, and have not been in a full ISR since.";
     UncleanElection: "Unclean election", "13, 14, 18, 71", "An unclean election loses the records that the new leader lacks, and brings back those that it has not deleted. The replaced leader's later acknowledgements are lost too. Everything that the new leader commits is checked.";
     NotCompared: "-", "12, 19, 23, 40", "A replica may have other records, and lower its high watermark, until its first matching fetch after a restart or an unclean election.";
     EmptyLog: "-", "19, 23", "A log without records lowers its high watermark when it restarts at its leader's log start offset.";

@@ -70,6 +70,9 @@ impl Registrations {
             let joined = joined && before.has_leader() && after.recovery == LeaderRecovery::Recovered;
             let may_lead =
                 joined || before.isr.contains(&after.leader) || before.elr().contains(&after.leader);
+            let faults = self.storage_faults.keys().filter(|id| self.has_storage_fault(**id, key));
+            let faults = faults.filter(|id| before.replicas.contains(id)).count();
+            let is_offline_without_elr = !self.elr && !before.has_leader();
             if after.has_leader() && before.leader_epoch != after.leader_epoch && !may_lead {
                 // The eligible replica has just returned from an unclean shutdown.
                 let gone = |id: &i32| delta.changes().brokers.contains(id);
@@ -79,17 +82,17 @@ impl Registrations {
                     last && before.last_known_elr().iter().any(|id| *id == after.leader || has_new_disk(id));
                 hold!(
                     13,
-                    self.unclean || last,
+                    self.unclean
+                        || last
+                        || (is_offline_without_elr && before.recovery == LeaderRecovery::Recovering),
                     "unclean election although it is disabled: {before:?}, {after:?}"
                 );
-                let faults = self.storage_faults.keys().filter(|id| self.has_storage_fault(**id, key));
-                let faults = faults.filter(|id| before.replicas.contains(id)).count();
                 if self.unclean || Exemption::TooManyStorageFaults.applies(faults >= self.min_isr) {
                     unclean.push((key, after.leader_epoch));
                 }
-            } else if !self.elr
-                && !before.has_leader()
-                && Exemption::NoElr.applies(self.has_storage_fault(after.leader, key))
+            } else if is_offline_without_elr
+                && self.has_storage_fault(after.leader, key)
+                && (self.unclean || Exemption::TooManyStorageFaults.applies(faults >= self.min_isr))
             {
                 unclean.push((key, after.leader_epoch));
             }
