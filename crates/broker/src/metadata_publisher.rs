@@ -119,8 +119,12 @@ impl BrokerMetadataPublisher {
             self.logs.replicas.brokers().alarms.clear(Alarm::InvalidSetting, &topic.name);
         }
         // Only now does every partition have the configuration of this image.
-        if is_registered && self.queues.behind().is_empty() {
+        if is_registered
+            && self.queues.behind().is_empty()
+            && !self.logs.replicas.brokers().has_current_metadata()
+        {
             self.logs.replicas.brokers().set_has_current_metadata();
+            self.apply_roles(&image, me.lagging_followers(&image));
         }
         if self.queues.behind().is_empty() {
             self.logs.replicas.brokers().deletions.applied(image.provenance.offset);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_metadata::Delta;
 use ottla_metadata::delta::LocalPartition;
-use ottla_metadata::image::{LeaderRecovery, Partition};
+use ottla_metadata::image::{Image, LeaderRecovery, Partition};
 use ottla_replication::leader::{Assignment, Recovery};
 use uuid::Uuid;
 
@@ -112,6 +112,17 @@ impl LocalBroker {
             local.followers.into_iter().filter(|it| !self.is_sole_replica_in_shutdown(&it.partition));
         let partitions = local.leaders.into_iter().map(leads).chain(followers.map(follows));
         LocalRoles { deletes: local.deletes, partitions: partitions.collect() }
+    }
+
+    /// Returns the roles of this broker's followers outside the ISR. Apply them again once the metadata is current, because a replica
+    /// ignores a leader epoch below that of its log until then.
+    #[must_use]
+    pub fn lagging_followers(&self, image: &Image) -> Vec<(LocalPartition, LocalRole)> {
+        let mut roles = self.roles(&Delta::between(Image::default(), image.clone())).partitions;
+        roles.retain(|(it, role)| {
+            matches!(role, LocalRole::Follows { .. }) && !it.partition.isr.contains(&self.id)
+        });
+        roles
     }
 
     /// Returns what broker `id` does with its replica of `partition` if the log is damaged.

@@ -80,6 +80,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             misaddressed_voters: std::collections::BTreeSet::new(),
             is_unknown_to_quorum: false,
             is_superseded: false,
+            awaited_voters: Vec::new(),
         }));
         // A snapshot can be retried later, so on a full disk it fails instead of blocking.
         let disk = config.log_dir.failing_when_full().disk().clone();

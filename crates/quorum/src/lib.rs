@@ -22,6 +22,7 @@ mod handle;
 mod listener;
 mod metadata_log;
 mod metrics;
+mod original;
 pub mod recovery;
 mod refetch;
 mod replica;

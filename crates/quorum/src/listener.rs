@@ -120,6 +120,8 @@ pub struct Status {
     pub is_unknown_to_quorum: bool,
     /// Whether the quorum was [recovered](crate::recovery) after the end of this node's log.
     pub is_superseded: bool,
+    /// The voters that this one must hear from before it votes, because its log is empty or a copy.
+    pub awaited_voters: Vec<i32>,
 }
 
 /// The callback for the response to an inbound request.

@@ -244,5 +244,6 @@ pub(crate) fn restore(
     let known = snapshots.known().iter().map(|(id, size)| (*id, *size));
     let view = LogView::new(log.start(), log.end(), log.epochs(), known);
     let committed = crate::committed::read(&**log.log.dir().disk(), log.log.path(), &view);
-    Ok(Restored { election, log: view, voters, kraft_versions, electorates, committed })
+    let is_copy = crate::original::is_copy(&**log.log.dir().disk(), log.log.path());
+    Ok(Restored { election, log: view, voters, kraft_versions, electorates, committed, is_copy })
 }

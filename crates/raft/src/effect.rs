@@ -270,7 +270,7 @@ pub enum Notice {
     Rival(Rival),
     /// The leader has not reached a voter at the address that it advertises.
     #[error(
-        "failed to reach voter {voter} at {at}, which it advertises; keeping its stored address, and counting it as unavailable"
+        "failed to reach voter {voter} at {at}, although it fetches; it counts as unavailable until its listeners and advertised.listeners are corrected"
     )]
     AddressUnreachable {
         /// The voter's id.

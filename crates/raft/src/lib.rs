@@ -23,6 +23,7 @@
 mod comparison;
 mod config;
 mod connections;
+mod doubt;
 pub mod effect;
 mod fault;
 mod history;

@@ -52,6 +52,9 @@ pub struct Node {
     pub(crate) promised_until: Millis,
     /// See [`Self::new_abstaining`].
     pub(crate) is_abstaining: bool,
+    pub(crate) is_copy: bool,
+    /// The last epoch and end offset of each voter's log, from its Vote requests since there was a leader.
+    pub(crate) voter_logs: BTreeMap<i32, (LeaderEpoch, Offset)>,
     stopped: bool,
     wake_at: Millis,
 }
@@ -86,7 +89,7 @@ impl Node {
         seed: u64,
         is_abstaining: bool,
     ) -> Result<Node, RestoreError> {
-        let Restored { election, log, voters, kraft_versions, electorates, committed } = restored;
+        let Restored { election, log, voters, kraft_versions, electorates, committed, is_copy } = restored;
         if config.directory_id.is_nil() {
             return Err(RestoreError::NoDirectoryId);
         }
@@ -117,6 +120,8 @@ impl Node {
             stopping: None,
             promised_until: Millis::MIN,
             is_abstaining,
+            is_copy,
+            voter_logs: BTreeMap::new(),
             stopped: false,
             wake_at: NEVER,
             config,

@@ -19,6 +19,8 @@ pub struct Restored {
     pub electorates: History<Vec<i32>>,
     /// An offset below which the log is committed, or 0. The node follows no leader that lacks those records.
     pub committed: Offset,
+    /// Whether the files are a copy, which may be of an earlier state. Keep it set until [`Node::is_copy`](crate::Node::is_copy) is false.
+    pub is_copy: bool,
 }
 
 /// The state on disk is inconsistent.

@@ -35,6 +35,7 @@ impl Node {
         } else if (voted.is_some_and(|voted| voted.covers(&local)) || leader == Some(local.id))
             && self.is_voter()
             && self.may_vote()
+            && !self.is_copy
         {
             let tally = Tally::new(self.voters(), local.id);
             self.role = Role::Candidate(Candidate { tally, election_at });
@@ -273,6 +274,7 @@ impl Node {
         };
         self.enter(self.epoch, Role::Leader(Box::new(leader)), true);
         self.leader_found();
+        self.is_copy = false;
         let mut first = vec![Control::LeaderChange { leader: local, voters: set.ids().collect(), granting }];
         // Write the voter set if it exists only in the bootstrap checkpoint, or if the leader's own entry is
         // outdated. A new address is checked first if other voters depend on it.
@@ -288,6 +290,7 @@ impl Node {
     pub(crate) fn leader_found(&mut self) {
         self.detours.clear();
         self.misaddressed.clear();
+        self.voter_logs.clear();
     }
 
     /// Resigns without changing the epoch. Nothing is persisted: `quorum-state` still names this node as the

@@ -108,12 +108,21 @@ impl Replica {
         self.leader_epoch
     }
 
-    /// Returns the leader epoch of the last record, if it is known, and the log end offset, for an election that compares the
-    /// replicas' logs. Returns `None` once the replica is closed.
+    /// Returns the log's leader epochs with their end offsets, newest first, for an election that compares the replicas' logs. The last
+    /// entry has no epoch, and the offset at which the others begin. Returns `None` once the replica is closed.
     #[must_use]
-    pub fn log_end_for_election(&self) -> Option<(Option<i32>, i64)> {
+    pub fn log_ends_for_election(&self) -> Option<Vec<(Option<i32>, i64)>> {
+        const MAX_EPOCHS: usize = 32;
         let log = self.log.as_ref()?;
-        Some((log.epoch_at(log.verified_end() - 1), log.verified_end()))
+        let (mut ends, mut end) = (Vec::new(), log.verified_end());
+        for entry in
+            log.epochs().iter().rev().filter(|it| it.start_offset < log.verified_end()).take(MAX_EPOCHS)
+        {
+            ends.push((Some(entry.epoch), end));
+            end = entry.start_offset;
+        }
+        ends.push((None, end));
+        Some(ends)
     }
 
     /// Returns the leader state if this replica is the leader.

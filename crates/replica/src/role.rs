@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use ottla_config::TopicRules;
 use ottla_import::Phase;
-use ottla_log::Log;
+use ottla_log::{Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
-use ottla_records::mutant;
+use ottla_records::{Batch, mutant};
 use ottla_replication::leader::{self, Acks, AlterPartitionResult, Assignment, Leader, Progress, Proposal};
 use ottla_replication::{BrokerId, Follower, follower};
+use tracing::warn;
 
 use crate::copied_tail::CopiedTail;
 use crate::{Host, Replica};
@@ -101,7 +102,7 @@ impl Replica {
     /// Makes this replica a follower of `leader` (Kafka's `Partition.makeFollower`). Ignores an older leader
     /// epoch.
     pub fn follow(&mut self, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>, host: &impl Host) {
-        if leader_epoch < self.leader_epoch {
+        if leader_epoch < self.leader_epoch && !self.drop_batch_of_unknown_epoch(leader_epoch, host) {
             return;
         }
         self.apply_config(config, host);
@@ -124,6 +125,26 @@ impl Replica {
         self.forget_deleted_transactions(leader_epoch);
         self.forget_copied_producers();
         self.role_changed();
+    }
+
+    /// Removes a last batch whose leader epoch is above the current one, so that it is fetched again. No CRC covers that field, and
+    /// after a crash only the metadata shows that it is damaged. Returns whether it has done so.
+    fn drop_batch_of_unknown_epoch(&mut self, current: i32, host: &impl Host) -> bool {
+        let Some(log) = self.log.as_ref().filter(|_| host.is_electable(current) == Some(false)) else {
+            return false;
+        };
+        let Some(last) = log.epochs().last().filter(|last| last.epoch > current) else { return false };
+        let (epoch, start) = (last.epoch, last.start_offset);
+        let batch = log.begin_read(start, 1, true, ReadUpTo::LogEnd).and_then(|read| read.slice.to_vec());
+        let is_last =
+            |bytes: Vec<u8>| Batch::parse(&bytes).is_ok_and(|it| it.last_offset() + 1 == log.log_end());
+        if !batch.is_ok_and(is_last) || log.epoch_at(start - 1) > Some(current) {
+            return false;
+        }
+        warn!(
+            "[UnifiedLog partition={self:?}] truncating to offset {start}: the last batch has the unknown leader epoch {epoch}"
+        );
+        self.truncate_with_checkpoints(start, host).is_ok()
     }
 
     /// Records that the partition has no leader.

@@ -87,6 +87,13 @@ pub(crate) fn parser() -> Parser {
         .subcommand(remove.table(REMOVED).table(DRY_RUN))
 }
 
+/// Returns a node's file without the keys that a client would warn about.
+fn client_settings(file: &Properties) -> Properties {
+    let unknown = file.check(ottla_client::Role::Admin).unwrap_or_default();
+    let known = file.iter().filter(|(key, _)| unknown.iter().all(|it| it.key != *key));
+    known.fold(Properties::new(), |client, (key, value)| client.with(key, value))
+}
+
 fn metadata_quorum(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let ns = parser().parse(args, out)?;
     let config = ns.text("command_config");
@@ -122,10 +129,11 @@ fn metadata_quorum(args: &[String], out: &mut Out) -> Result<(), Stop> {
             "You must supply the configuration file of the controller you are adding when using add-controller.",
         ));
     }
+    let client = if command == "add-controller" { client_settings(&properties) } else { properties.clone() };
     runtime::block_on(async {
         let connect = async || {
             let (server, controller) = (ns.text("bootstrap_server"), ns.text("bootstrap_controller"));
-            let cluster = runtime::open_either(server, controller, &properties).await;
+            let cluster = runtime::open_either(server, controller, &client).await;
             Ok::<_, Stop>(cluster.map_err(|exception| exception.calling("listNodes"))?)
         };
         match command {

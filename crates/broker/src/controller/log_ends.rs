@@ -19,15 +19,18 @@ pub(crate) async fn run(controller: Arc<ControllerHost>) {
     let replicas = &controller.replicas;
     let mut images = replicas.image_changes();
     let log_end = |topic_id: Uuid, index: i32| match replicas.partitions().by_id(topic_id, index) {
-        Some(partition) => partition.try_log_end(),
-        None => replicas.partitions().is_offline(topic_id, index).then_some(LogEnd::NONE),
+        Some(partition) => partition.try_log_ends(),
+        None => replicas.partitions().is_offline(topic_id, index).then(|| vec![LogEnd::NONE]),
     };
     loop {
         controller.log_end_awaited.notified().await;
         loop {
             images.mark_unchanged();
             let (id, epoch) = (replicas.node_id(), replicas.lifecycle().broker_epoch());
-            let Some(report) = log_end_report(&replicas.image(), id, epoch, log_end) else { break };
+            let voters = controller.quorum.voter_ids();
+            let Some(report) = log_end_report(&replicas.image(), &voters, (id, epoch), log_end) else {
+                break;
+            };
             if epoch >= 0
                 && let Err(why) = controller.send_to_controller(report, REQUEST_TIMEOUT).await
             {

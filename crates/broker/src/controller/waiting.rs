@@ -8,6 +8,7 @@ use tracing::info;
 
 use super::ControllerHost;
 use super::reachability::VoterReachability;
+use super::rivals::SUPERSEDED;
 use super::transport::PeerStates;
 use crate::partition::ReplicaManager;
 use crate::start_error::StartError;
@@ -126,11 +127,7 @@ fn waits_for(status: &Status, peers: &PeerStates, own: i32, listener: &str, now:
                 "Waiting for a leader whose metadata log continues this node's: node {id} at {at} leads another quorum"
             )
         }
-        None if status.is_superseded => {
-            "Waiting for the leader of the recovered quorum: ottla quorum recover has replaced \
-             this node's voters, so controller.quorum.bootstrap.servers must have a current controller"
-                .to_owned()
-        }
+        None if status.is_superseded => format!("Waiting for a leader: {SUPERSEDED}"),
         None if status.is_unknown_to_quorum => format!(
             "Waiting for a leader: the quorum that wrote this node's metadata log does not have node {own} as a voter, so \
              controller.quorum.voters differs between the nodes"
@@ -139,6 +136,11 @@ fn waits_for(status: &Status, peers: &PeerStates, own: i32, listener: &str, now:
             "Waiting for controller quorum: the nodes at the addresses of the voters {:?} have other node ids or directory ids. \
              If they were formatted with different lists of --initial-controllers, format them again with the same one",
             Vec::from_iter(&status.misaddressed_voters)
+        ),
+        None if !status.awaited_voters.is_empty() => format!(
+            "Waiting for the controllers {:?}: this node's metadata log is empty or a copy, so it may have forgotten records, and votes \
+             only when every voter runs. If one is gone for good, use ottla quorum recover",
+            status.awaited_voters
         ),
         None => VoterReachability::of(status, peers, own, listener).waiting(now),
     }

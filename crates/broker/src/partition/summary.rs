@@ -131,10 +131,10 @@ impl Partition {
         self.summary.lock().update(&state.replica);
     }
 
-    /// Returns the end of the log, unless the partition is closed or its lock is busy.
-    pub(crate) fn try_log_end(&self) -> Option<LogEnd> {
-        let (epoch, offset) = self.state.try_lock()?.replica.log_end_for_election()?;
-        Some(LogEnd { epoch, offset })
+    /// Returns the ends of the log's epochs, unless the partition is closed or its lock is busy.
+    pub(crate) fn try_log_ends(&self) -> Option<Vec<LogEnd>> {
+        let ends = self.state.try_lock()?.replica.log_ends_for_election()?;
+        Some(ends.into_iter().map(|(epoch, offset)| LogEnd { epoch, offset }).collect())
     }
 
     /// Returns the partition's metrics, or `None` once it is closed. If its lock is busy, the size and the ISR are

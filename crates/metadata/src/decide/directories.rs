@@ -9,7 +9,7 @@ use ottla_protocol::messages::assign_replicas_to_dirs_response::{
 };
 use uuid::Uuid;
 
-use super::{ChangeBuilder, Decision, Election, Record, View};
+use super::{ChangeBuilder, Decision, Record, View};
 use crate::image::directory::LOST;
 
 impl View<'_> {
@@ -91,16 +91,15 @@ impl View<'_> {
         let partition = topic.partition(index)?;
         let image = self.image;
         let isr = partition.isr.iter().copied().filter(|&member| member != broker).collect();
+        let active = move |other| other != broker && image.is_active(other);
         let mut builder = ChangeBuilder::new(*self, topic, index, partition)
-            .acceptable(move |other| other != broker && image.is_active(other))
-            .isr(isr);
+            .acceptable(active)
+            .isr(isr)
+            .election(self.automatic_election(topic, partition, active));
         // Beside another leader, a replica without its log would otherwise stay in the ELR until the ISR has recovered, which
         // may need that very replica.
         if partition.has_leader() && partition.leader != broker && is_lost {
             builder = builder.unclean_shutdown(broker);
-        }
-        if self.unclean_election_enabled(&topic.name) {
-            builder = builder.election(Election::Unclean);
         }
         builder.build()
     }

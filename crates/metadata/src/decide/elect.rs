@@ -50,10 +50,10 @@ impl<'a> View<'a> {
                 Some(*broker) == broker_change.removed || Some(*broker) == broker_change.unclean
             };
             let isr = partition.isr.iter().copied().filter(|broker| !gone(broker)).collect();
-            let mut builder = ChangeBuilder::new(*self, topic, index, partition).acceptable(active).isr(isr);
-            if self.unclean_election_enabled(&topic.name) {
-                builder = builder.election(Election::Unclean);
-            }
+            let mut builder = ChangeBuilder::new(*self, topic, index, partition)
+                .acceptable(active)
+                .isr(isr)
+                .election(self.automatic_election(topic, partition, active));
             if let Some(broker) = broker_change.unclean {
                 builder = builder.unclean_shutdown(broker);
             }

@@ -11,6 +11,7 @@ use ottla_protocol::metadata_records::config_record::ConfigRecord;
 use ottla_protocol::metadata_records::feature_level_record::FeatureLevelRecord;
 use ottla_protocol::metadata_records::no_op_record::NoOpRecord;
 
+use super::change::without_elr::is_marked;
 use super::{ApiError, Decision, Record, View};
 use crate::features::{
     ELIGIBLE_LEADER_REPLICAS, Feature, KRAFT_VERSION, LevelRange, METADATA_VERSION, MetadataVersion,
@@ -165,6 +166,16 @@ impl View<'_> {
                 };
                 if let Some(reason) = feature.unmet_dependency(level, version) {
                     return invalid(&reason);
+                }
+                // With ELR, its crashed replica would be elected without a comparison.
+                if name == ELIGIBLE_LEADER_REPLICAS
+                    && level > current
+                    && let Some((topic, index, _)) = self.image.partitions().find(|(.., it)| is_marked(it))
+                {
+                    return invalid(&format!(
+                        "The election of {}-{index} waits for the logs of its replicas. Start them, or use an unclean election.",
+                        topic.name
+                    ));
                 }
                 Ok(Some(feature_level(name, level)))
             }

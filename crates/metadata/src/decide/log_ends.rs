@@ -15,8 +15,8 @@ use ottla_protocol::messages::alter_partition_response::AlterPartitionResponse;
 use uuid::Uuid;
 
 use super::change::without_elr::is_marked;
-use super::{ChangeBuilder, Decision, Record, Sessions, View};
-use crate::features::{LOG_COMPARISON, LevelRange};
+use super::{ChangeBuilder, Decision, Election, Record, Sessions, View};
+use crate::features::{LOG_COMPARISON, LevelRange, STATIC_MIN_ISR};
 use crate::image::{Image, Partition, Topic};
 
 /// The leader recovery state that marks a partition of AlterPartition as a report. Other controllers reject it.
@@ -44,6 +44,14 @@ impl LogEnd {
     }
 }
 
+/// Returns whether a log has the last record of the one that ends at `other`. `ends` are those of its epochs, newest first.
+fn contains(ends: &[LogEnd], other: LogEnd) -> bool {
+    let shared = ends.iter().find(|end| other.epoch.is_none() || end.epoch <= other.epoch);
+    shared.is_some_and(|end| {
+        end.offset >= other.offset && (end.epoch == other.epoch || end.epoch.zip(other.epoch).is_none())
+    })
+}
+
 /// Returns whether the next election of `partition` can use the log end of `broker`.
 pub fn awaits_log_end(partition: &Partition, broker: i32) -> bool {
     !partition.has_leader() && partition.replicas.len() > 1 && partition.replicas.contains(&broker)
@@ -57,32 +65,36 @@ fn needs_log_end(partition: &Partition, broker: i32) -> bool {
         || (is_marked(partition) && awaits_log_end(partition, broker))
 }
 
-/// Builds a broker's report for the partitions that [await](awaits_log_end) it, or returns `None` if there are none. `log_end`
-/// takes a topic ID and a partition index, and returns `None` to leave a partition for a later report.
+/// Builds a broker's report for the partitions that [await](awaits_log_end) it, or returns `None` if there are none. `voters` are
+/// those of the quorum. `log_ends` takes a topic ID and a partition index, and returns `None` to leave a partition for a later report.
+/// Otherwise it returns the ends of the log's epochs, newest first, and then the start of the oldest one without an epoch.
 pub fn log_end_report(
     image: &Image,
-    broker_id: i32,
-    broker_epoch: i64,
-    log_end: impl Fn(Uuid, i32) -> Option<LogEnd>,
+    voters: &[i32],
+    (broker_id, broker_epoch): (i32, i64),
+    log_ends: impl Fn(Uuid, i32) -> Option<Vec<LogEnd>>,
 ) -> Option<AlterPartitionRequest> {
     let mut topics: BTreeMap<Uuid, Vec<PartitionData>> = BTreeMap::new();
     // Apache Kafka's controllers log an error for each partition of a report.
-    let is_read = image.controllers.values().all(|it| it.features.contains_key(LOG_COMPARISON))
-        && image.brokers.values().all(|it| it.features.contains_key(LOG_COMPARISON))
+    let mut controllers = voters.iter().filter_map(|id| image.controllers.get(id));
+    let is_read = controllers.all(|it| it.features.contains_key(LOG_COMPARISON))
         && image.metadata_version().has_controller_registration();
     let is_due = if is_read { awaits_log_end } else { needs_log_end };
     for (topic, index, partition) in image.partitions().filter(|(.., it)| is_due(it, broker_id)) {
-        topics.entry(topic.id).or_default().extend(log_end(topic.id, index).map(|end| PartitionData {
+        let Some(mut ends) = log_ends(topic.id, index) else { continue };
+        if !is_marked(partition) {
+            ends.truncate(1);
+        }
+        let entry =
+            |end: LogEnd| BrokerState { broker_id: end.epoch.unwrap_or(-1), broker_epoch: end.offset };
+        topics.entry(topic.id).or_default().push(PartitionData {
             partition_index: index,
             leader_epoch: partition.leader_epoch,
-            new_isr_with_epochs: vec![BrokerState {
-                broker_id: end.epoch.unwrap_or(-1),
-                broker_epoch: end.offset,
-            }],
+            new_isr_with_epochs: ends.into_iter().map(entry).collect(),
             leader_recovery_state: REPORT,
             partition_epoch: partition.partition_epoch,
             ..PartitionData::default()
-        }));
+        });
     }
     let topics: Vec<TopicData> =
         topics.into_iter().map(|(topic_id, partitions)| TopicData { topic_id, partitions }).collect();
@@ -100,7 +112,7 @@ pub(crate) fn is_report(request: &AlterPartitionRequest) -> bool {
 pub(super) struct Report {
     broker_epoch: i64,
     /// By topic ID and partition index, with the leader epoch in which the log ended there.
-    ends: BTreeMap<(Uuid, i32), (LeaderEpoch, LogEnd)>,
+    ends: BTreeMap<(Uuid, i32), (LeaderEpoch, Vec<LogEnd>)>,
 }
 
 impl View<'_> {
@@ -129,25 +141,30 @@ impl View<'_> {
             for reported in &requested.partitions {
                 let index = reported.partition_index;
                 if let Some(partition) = topic.partition(index).filter(|it| awaits_log_end(it, broker))
-                    && let [BrokerState { broker_id: epoch, broker_epoch: offset }] =
-                        reported.new_isr_with_epochs[..]
+                    && !reported.new_isr_with_epochs.is_empty()
                 {
-                    let end = LogEnd { epoch: Some(epoch).filter(|epoch| *epoch >= 0), offset };
-                    if ends.insert((topic.id, index), (reported.leader_epoch, end)).is_none()
-                        && needs_log_end(partition, broker)
-                    {
-                        awaiting.push((topic, index, partition));
+                    let end = |it: &BrokerState| LogEnd {
+                        epoch: Some(it.broker_id).filter(|epoch| *epoch >= 0),
+                        offset: it.broker_epoch,
+                    };
+                    let all = reported.new_isr_with_epochs.iter().map(end).collect();
+                    if ends.insert((topic.id, index), (reported.leader_epoch, all)).is_none() {
+                        let is_repeated =
+                            self.log_ends((topic, index, partition), broker, sessions).is_some();
+                        awaiting.push((topic, index, partition, is_repeated));
                     }
                 }
             }
         }
-        let reports = &mut sessions.log_ends;
-        reports.insert(broker, Report { broker_epoch, ends });
+        sessions.log_ends.insert(broker, Report { broker_epoch, ends });
         let mut records = Vec::new();
-        for (topic, index, partition) in awaiting {
-            if let Some(record) = self.elect_best_log(topic, index, partition, reports) {
+        for (topic, index, partition, is_repeated) in awaiting {
+            let compared = needs_log_end(partition, broker)
+                .then(|| self.elect_best_log(topic, index, partition, sessions));
+            let unclean = || self.elect_uncleanly((topic, index, partition), is_repeated, sessions);
+            if let Some(record) = compared.flatten().or_else(unclean) {
                 records.push(record);
-                reports.values_mut().for_each(|report| _ = report.ends.remove(&(topic.id, index)));
+                sessions.log_ends.values_mut().for_each(|report| _ = report.ends.remove(&(topic.id, index)));
             }
         }
         Decision::of(records, AlterPartitionResponse::default())
@@ -158,17 +175,55 @@ impl View<'_> {
         topic: &Topic,
         index: i32,
         partition: &Partition,
-        reports: &BTreeMap<i32, Report>,
+        sessions: &Sessions,
     ) -> Option<Record> {
         let change = ChangeBuilder::new(*self, topic, index, partition);
-        let end_of = |id| Some((id, self.log_end((topic, index, partition), id, reports)?));
-        let mut ends: Vec<(i32, LogEnd)> =
-            change.candidates().into_iter().map(end_of).collect::<Option<_>>()?;
-        // These replicas need not agree on the committed records.
-        if is_marked(partition) {
-            ends.sort_by_key(|(id, end)| Reverse((end.epoch, end.offset, partition.isr.contains(id))));
+        let ends_of = |id| Some((id, self.log_ends((topic, index, partition), id, sessions)?));
+        let logs: Vec<_> = change.candidates().into_iter().map(ends_of).collect::<Option<_>>()?;
+        let best = match is_marked(partition) {
+            true => best_continuation(partition.isr[0], logs),
+            false => best(logs.into_iter().map(|(id, ends)| (id, ends[0]))),
+        };
+        change.best_log(best?).build()
+    }
+
+    /// Returns the kind of election for a change of the ISR. An automatic unclean election is left to the reports if these can tell
+    /// several `active` replicas apart.
+    pub(super) fn automatic_election(
+        &self,
+        topic: &Topic,
+        partition: &Partition,
+        active: impl Fn(i32) -> bool,
+    ) -> Election {
+        if !self.unclean_election_enabled(&topic.name) {
+            return Election::Online;
         }
-        change.best_log(best(ends)?).build()
+        let candidates = || partition.replicas.iter().filter(|id| active(**id));
+        let reports =
+            |id: &i32| self.image.broker(*id).is_some_and(|it| it.features.contains_key(STATIC_MIN_ISR));
+        let is_deferred = candidates().count() > 1
+            && candidates().all(reports)
+            && self.can_compare_logs(&[])
+            && self.image.metadata_version().has_controller_registration();
+        if is_deferred { Election::Online } else { Election::Unclean }
+    }
+
+    /// Runs an automatic unclean election once every active replica has reported, or one has done so twice.
+    fn elect_uncleanly(
+        &self,
+        at: (&Topic, i32, &Partition),
+        is_repeated: bool,
+        sessions: &Sessions,
+    ) -> Option<Record> {
+        let (topic, index, partition) = at;
+        let mut active = partition.replicas.iter().filter(|id| self.image.is_active(**id));
+        if !self.unclean_election_enabled(&topic.name)
+            || !(is_repeated || active.all(|id| self.log_ends(at, *id, sessions).is_some()))
+        {
+            return None;
+        }
+        let change = ChangeBuilder::new(*self, topic, index, partition).election(Election::Unclean);
+        change.best_log(self.best_remaining_log(topic, index, partition, sessions)).build()
     }
 
     /// Returns the active replica whose log is the best one for an unclean election, of those that have reported.
@@ -179,28 +234,43 @@ impl View<'_> {
         partition: &Partition,
         sessions: &Sessions,
     ) -> Option<i32> {
-        let active = partition.replicas.iter().copied().filter(|id| self.image.is_active(*id));
-        let end_of = |id| (id, self.log_end((topic, index, partition), id, &sessions.log_ends));
-        let (mut ends, is_known) =
-            (active.map(end_of).collect::<Vec<_>>(), |id| partition.last_known_elr().contains(&id));
-        // Such a replica had every committed record, so no other is preferred without a comparison.
-        if ends.iter().any(|(id, end)| end.is_none() && is_known(*id)) {
-            return None;
+        let is_known = |id| partition.last_known_elr().contains(&id) || partition.isr.contains(&id);
+        let mut logs = Vec::new();
+        for id in partition.replicas.iter().copied().filter(|id| self.image.is_active(*id)) {
+            match self.log_ends((topic, index, partition), id, sessions) {
+                Some(ends) => logs.push((id, ends)),
+                // Such a replica had every committed record, so no other is preferred without a comparison.
+                None if is_known(id) => return None,
+                None => {}
+            }
         }
-        ends.sort_by_key(|(id, end)| Reverse((is_known(*id), end.map(|end| (end.epoch, end.offset)))));
-        best(ends.into_iter().filter_map(|(id, end)| Some((id, end?))))
+        if is_marked(partition) {
+            return best_continuation(partition.isr[0], logs);
+        }
+        logs.sort_by_key(|(id, ends)| Reverse((is_known(*id), ends[0].epoch, ends[0].offset)));
+        best(logs.into_iter().map(|(id, ends)| (id, ends[0])))
     }
 
-    /// Returns the reported end of a replica's log. A log can change in another leader epoch, and in another restart.
-    fn log_end(
+    /// Returns the reported ends of a replica's log. A log can change in another leader epoch, and in another restart.
+    fn log_ends<'a>(
         &self,
         (topic, index, partition): (&Topic, i32, &Partition),
         id: i32,
-        reports: &BTreeMap<i32, Report>,
-    ) -> Option<LogEnd> {
-        let report = reports.get(&id).filter(|it| self.check_broker_epoch(id, it.broker_epoch).is_ok())?;
-        report.ends.get(&(topic.id, index)).filter(|it| it.0 == partition.leader_epoch).map(|it| it.1)
+        sessions: &'a Sessions,
+    ) -> Option<&'a [LogEnd]> {
+        let report =
+            sessions.log_ends.get(&id).filter(|it| self.check_broker_epoch(id, it.broker_epoch).is_ok())?;
+        report.ends.get(&(topic.id, index)).filter(|it| it.0 == partition.leader_epoch).map(|it| &it.1[..])
     }
+}
+
+/// Returns the replica with the latest log of those that contain the log of the `last` in-sync replica. If that is whole, each of
+/// them has every committed record. Another log may end in a later epoch and still lack some.
+fn best_continuation(last: i32, mut logs: Vec<(i32, &[LogEnd])>) -> Option<i32> {
+    let end = logs.iter().find(|(id, _)| *id == last).map_or(LogEnd::NONE, |(_, ends)| ends[0]);
+    logs.retain(|(_, ends)| contains(ends, end));
+    logs.sort_by_key(|(id, ends)| Reverse((ends[0].epoch, ends[0].offset, *id == last)));
+    best(logs.into_iter().map(|(id, ends)| (id, ends[0])))
 }
 
 /// Returns the first replica, unless a later one has a better log.

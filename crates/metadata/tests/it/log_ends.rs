@@ -27,9 +27,16 @@ fn crashed(prepare: impl FnOnce(&mut Cluster)) -> Cluster {
     cluster
 }
 
-fn report_of(cluster: &Cluster, id: i32, (epoch, offset): (i32, i64)) -> Option<AlterPartitionRequest> {
-    let end = LogEnd { epoch: Some(epoch).filter(|epoch| *epoch >= 0), offset };
-    log_end_report(cluster.image(), id, cluster.image().broker(id)?.epoch, |_, _| Some(end))
+fn report_of(cluster: &Cluster, id: i32, end: (i32, i64)) -> Option<AlterPartitionRequest> {
+    report_of_epochs(cluster, id, &[end])
+}
+
+fn report_of_epochs(cluster: &Cluster, id: i32, ends: &[(i32, i64)]) -> Option<AlterPartitionRequest> {
+    let end =
+        |&(epoch, offset): &(i32, i64)| LogEnd { epoch: Some(epoch).filter(|epoch| *epoch >= 0), offset };
+    let voters: Vec<i32> = cluster.image().controllers.keys().copied().collect();
+    let broker = (id, cluster.image().broker(id)?.epoch);
+    log_end_report(cluster.image(), &voters, broker, |_, _| Some(ends.iter().map(end).collect()))
 }
 
 /// Returns the leader after the report.
@@ -177,16 +184,23 @@ fn crashed_without_elr(static_min_isr: [Option<i32>; 3]) -> Cluster {
 
 #[test]
 fn without_elr_the_best_log_of_all_replicas_is_elected() {
-    for (ends, elected) in [
-        ([(2, 50), (2, 50), (2, 50)], 1),
-        ([(2, 40), (2, 30), (2, 50)], 3),
-        ([(-1, 0), (1, 90), (2, 50)], 3),
-        ([(2, 50), (1, 90), (2, 40)], 1),
-    ] {
+    type Log = &'static [(i32, i64)];
+    let cases: [([Log; 3], i32); 7] = [
+        ([&[(2, 50), (-1, 0)]; 3], 1),
+        ([&[(2, 40), (-1, 0)], &[(2, 30), (-1, 0)], &[(2, 50), (-1, 0)]], 3),
+        ([&[(-1, 0)], &[(1, 90), (-1, 0)], &[(2, 50), (1, 20), (-1, 0)]], 3),
+        ([&[(1, 10), (-1, 0)], &[(1, 90), (-1, 0)], &[(2, 50), (1, 20), (-1, 0)]], 3),
+        // A leader of a later epoch has written records that nobody has fetched.
+        ([&[(5, 110), (-1, 0)], &[(5, 110), (-1, 0)], &[(6, 102), (5, 100), (-1, 0)]], 1),
+        ([&[(5, 110), (-1, 0)], &[(5, 110), (-1, 0)], &[(6, 200), (5, 100), (-1, 0)]], 1),
+        ([&[(5, 110), (-1, 0)], &[(6, 200), (4, 120), (-1, 0)], &[(6, 200), (-1, 0)]], 1),
+    ];
+    for (logs, elected) in cases {
         let mut cluster = crashed_without_elr([Some(2); 3]);
-        assert_eq!(report(&mut cluster, 1, ends[0]), None);
-        assert_eq!(report(&mut cluster, 2, ends[1]), None);
-        assert_eq!(report(&mut cluster, 3, ends[2]), Some(elected), "{ends:?}");
+        for (id, log) in (1..).zip(logs) {
+            let report = report_of_epochs(&cluster, id, log).unwrap();
+            assert_eq!(send(&mut cluster, &report), (id == 3).then_some(elected), "{logs:?}");
+        }
         assert_eq!(cluster.partition("t", 0).isr[..], [elected]);
         cluster.check();
     }
@@ -196,5 +210,25 @@ fn without_elr_the_best_log_of_all_replicas_is_elected() {
 fn without_elr_nothing_is_awaited_for_a_minimum_of_one_or_beside_other_brokers() {
     for static_min_isr in [[Some(1); 3], [Some(2), Some(2), None]] {
         assert_eq!(crashed_without_elr(static_min_isr).state("t").0, Some(1));
+    }
+}
+
+#[test]
+fn an_automatic_unclean_election_takes_the_best_log() {
+    for is_second_silent in [false, true] {
+        let mut cluster = Cluster::with_brokers(&[]);
+        for id in 1..=4 {
+            let mut request = cluster.registration(id);
+            request.features.push(features::static_min_isr(1));
+            assert_eq!(cluster.register(&request).error_code, 0);
+            assert!(cluster.alive(id));
+        }
+        cluster.create_on("t", &[&[1, 2, 3, 4]], &[("unclean.leader.election.enable", "true")]);
+        assert_eq!(alter(&mut cluster, "t", &[1]).error_code, 0);
+        cluster.expire_except(&[2, 3, 4]);
+        assert_eq!(report(&mut cluster, 3, (0, 10)), None);
+        assert_eq!(report(&mut cluster, 4, (0, 90)), None);
+        assert_eq!(report(&mut cluster, if is_second_silent { 3 } else { 2 }, (0, 10)), Some(4));
+        cluster.check();
     }
 }

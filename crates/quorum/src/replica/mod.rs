@@ -113,6 +113,8 @@ pub struct Replica<L, T> {
     committed_file: CommittedFile,
     /// Whether the file exists that makes the node abstain after a restart.
     is_abstaining: bool,
+    /// Whether this process has declared the files to be the [original](crate::original) ones.
+    is_original: bool,
 }
 
 impl<L: Listener, T: Transport> Replica<L, T> {
@@ -134,6 +136,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         let directory = log_dir.path().join(METADATA_DIRECTORY);
         let mut replica = Self {
             is_abstaining: node.is_abstaining(),
+            is_original: false,
             committed_file: CommittedFile::new(node.committed()),
             node,
             log,
@@ -202,6 +205,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             strangers: self.strangers.clone(),
             rivals: self.node.rivals().cloned().collect(),
             misaddressed_voters: self.node.misaddressed_voters().clone(),
+            awaited_voters: self.node.awaited_voters().collect(),
             is_superseded: self.node.is_superseded(),
             is_unknown_to_quorum: self.node.is_unknown_to_quorum(),
         }
@@ -427,6 +431,17 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             MetadataFiles { log_dir: &self.log_dir, path: &self.directory }.end_abstaining()?;
             self.is_abstaining = false;
             tracing::info!("the metadata log has caught up with the leader's after its repair");
+        }
+        if !self.is_original && !self.node.is_copy() {
+            self.is_original = true;
+            if let Err(error) =
+                crate::original::declare(&**self.log_dir.failing_when_full().disk(), &self.directory)
+            {
+                tracing::warn!(
+                    "failed to write {}: {error}; a restore of the metadata log may go unnoticed",
+                    crate::original::FILE_NAME
+                );
+            }
         }
         if self.delivered < self.committed {
             self.deliver(self.committed)?;

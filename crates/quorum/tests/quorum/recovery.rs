@@ -127,3 +127,31 @@ fn logs_of_two_quorums_and_empty_logs_are_refused() {
     assert!(matches!(refused, Err(RecoveryError::Histories { .. })), "{refused:?}");
     assert_eq!(quorum.segment(1), before);
 }
+
+#[test]
+fn a_voter_that_was_formatted_again_or_restored_does_not_elect_a_stale_one() {
+    for is_restored in [false, true] {
+        let mut quorum = Quorum::new();
+        quorum.commit(&[1, 2, 3], "a");
+        let other = tempfile::tempdir().unwrap();
+        if is_restored {
+            let copy = other.path().join(METADATA_DIRECTORY);
+            std::fs::create_dir(&copy).unwrap();
+            for entry in std::fs::read_dir(quorum.path(1).join(METADATA_DIRECTORY)).unwrap().flatten() {
+                std::fs::copy(entry.path(), copy.join(entry.file_name())).unwrap();
+            }
+        }
+        quorum.commit(&[1, 2], "b");
+        quorum.directories[0] = other;
+
+        let mut nodes = vec![quorum.start(1), quorum.start(3)];
+        eventually("node 1 waits for node 2", || nodes[0].handle.status().awaited_voters == [2]);
+        std::thread::sleep(std::time::Duration::from_millis(fixed(1, &[]).election_timeout_ms as u64 * 3));
+        assert!(!nodes.iter().any(Node::is_active));
+        nodes.push(quorum.start(2));
+        eventually("every node has both records", || nodes.iter().all(|node| node.texts() == ["a", "b"]));
+        for node in nodes {
+            node.stop();
+        }
+    }
+}

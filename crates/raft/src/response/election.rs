@@ -23,7 +23,7 @@ impl Node {
             Role::Prospective(role) => {
                 role.tally.record(peer, vote.granted);
                 let (won, lost) = (role.tally.is_won(), role.tally.is_lost());
-                if won {
+                if won && self.may_support((self.log.last_epoch(), self.log.end())) {
                     self.become_candidate(now);
                 } else if lost {
                     self.lose_pre_vote(now);

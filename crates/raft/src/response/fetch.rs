@@ -64,22 +64,26 @@ impl Node {
             return true;
         };
         let (verdict, timeout) = (comparison.step(self, fetch), self.config.fetch_timeout_ms);
+        // A leader that serves comparisons, but fails every fetch after them, must be replaced.
+        let is_repeated = self.trusted == Some((leader, self.epoch));
         if let Role::Follower(role) = &mut self.role {
             role.comparison = Some(comparison);
-            role.fetch_until = now + timeout;
+            if !is_repeated {
+                role.fetch_until = now + timeout;
+            }
         }
         match verdict {
             Verdict::Open | Verdict::Outdated => {}
-            Verdict::Continues => self.leader_verified(at.clone()),
+            Verdict::Continues => self.leader_verified(now, at.clone()),
             Verdict::Differs(offset) => self.found_rival(now, Rival { id: leader, at: at.clone(), offset }),
         }
         true
     }
 
     /// Records that the leader has responded at this address, and that its log continues this node's.
-    pub(super) fn leader_verified(&mut self, at: HostPort) {
+    pub(super) fn leader_verified(&mut self, now: Millis, at: HostPort) {
         let Role::Follower(role) = &mut self.role else { return };
-        role.verified_at = Some(at);
+        role.verified_at = Some((at, now + self.config.fetch_timeout_ms));
         role.comparison = None;
         self.trusted = Some((role.leader, self.epoch));
         self.leader_found();
@@ -114,7 +118,9 @@ impl Node {
     pub(crate) fn follow_watermark(&mut self, leader_watermark: Offset) {
         let reached = leader_watermark.min(self.log.end());
         // A leader has a high watermark only once it covers everything that was committed before.
-        self.is_abstaining &= leader_watermark < 0 || reached < leader_watermark;
+        let is_behind = leader_watermark < 0 || reached < leader_watermark;
+        self.is_abstaining &= is_behind;
+        self.is_copy &= is_behind;
         // The sooner the leader checks a new address, the sooner a wrong one shows in its description of the quorum.
         if reached == leader_watermark
             && reached >= 0

@@ -35,7 +35,7 @@ impl Node {
             if let Some(sent) =
                 fetch.filter(|it| succeeded && !it.is_comparison && transitions == self.transitions)
             {
-                self.leader_verified(sent.at);
+                self.leader_verified(now, sent.at);
             }
             self.connections.complete_request(correlation, succeeded, now);
             if confirms {

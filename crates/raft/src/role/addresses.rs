@@ -2,7 +2,7 @@
 //!
 //! Followers connect to the leader, so a wrong address does no harm until the next election. A rolling restart could therefore
 //! replace every good address before anything failed. The check is a BeginQuorumEpoch request, which only the voter that it names
-//! accepts.
+//! accepts. It is repeated for the stored addresses, at which a voter may have stopped listening.
 
 use ottla_base::mutant;
 
@@ -64,6 +64,27 @@ impl Node {
         }
     }
 
+    /// Starts to check the stored address of another voter that fetches, unless a check is in progress. Returns whether it is one.
+    fn check_stored_address(&mut self, now: Millis, id: i32) -> bool {
+        let Role::Leader(role) = &self.role else { return false };
+        let last_fetch = role.voters.get(&id).and_then(|it| it.last_fetch);
+        let fetches =
+            id != self.config.node_id && last_fetch.is_some_and(|at| now - at < self.config.fetch_timeout_ms);
+        let Some(voter) = self.voters().get(id).filter(|_| fetches).cloned() else { return false };
+        let Some(at) = voter.endpoints.get(&self.config.listener).cloned() else { return false };
+        self.check_address(now, voter, at);
+        true
+    }
+
+    /// Checks the address of a voter that has fetched, if it has no check yet, or has just started.
+    pub(crate) fn voter_fetched(&mut self, now: Millis, id: i32, has_started: bool) {
+        let Role::Leader(role) = &self.role else { return };
+        let is_outdated = |check: &AddressCheck| has_started && check.step == Step::Ended;
+        if role.address_checks.get(&id).is_none_or(is_outdated) {
+            self.check_stored_address(now, id);
+        }
+    }
+
     fn keep_check(&mut self, check: AddressCheck) {
         if let Role::Leader(role) = &mut self.role {
             role.address_checks.insert(check.voter.key.id, check);
@@ -92,6 +113,9 @@ impl Node {
         // A voter repeats its request after one fetch timeout.
         check.until = now + 2 * self.config.fetch_timeout_ms;
         check.step = match (check.step, is_reached, stored) {
+            (Step::New(_), true, stored) if stored.as_ref() == check.voter.endpoints.get(&listener) => {
+                Step::Ended
+            }
             (Step::New(_), true, Some(stored)) if key.id == self.config.node_id => {
                 check.until = now + self.config.request_timeout_ms;
                 Step::Stored(self.send_aside(stored, Request::BeginQuorumEpoch(self.begin_request(key))))
@@ -121,7 +145,7 @@ impl Node {
                     self.store_voter(now, check.voter) != Err(crate::Fault::RequestTimedOut)
                         || check.until <= now
                 }
-                Step::Ended => true,
+                Step::Ended => !self.check_stored_address(now, id),
             };
             if is_done && let Role::Leader(role) = &mut self.role {
                 role.address_checks.remove(&id);

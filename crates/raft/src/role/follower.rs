@@ -42,9 +42,9 @@ pub struct Follower {
     pub has_updated_leader: bool,
     /// Snapshot being fetched.
     pub download: Option<Download>,
-    /// The address of the last fetch, if that succeeded. After any other outcome, another process may be listening there, so the
+    /// The address of the last fetch, if that succeeded, and until when that counts. Otherwise another process may be listening there, so the
     /// logs are compared again.
-    pub(crate) verified_at: Option<HostPort>,
+    pub(crate) verified_at: Option<(HostPort, Millis)>,
     pub(crate) comparison: Option<Comparison>,
 }
 
@@ -207,8 +207,8 @@ impl Node {
         let (at, fresh) = (to.at.clone(), Comparison::new(self, self.epoch));
         let comparison = match &mut self.role {
             _ if self.log.end() == 0 => None,
-            Role::Follower(role) => match role.verified_at.take_if(|it| *it == at) {
-                Some(_) if now < role.fetch_until => None,
+            Role::Follower(role) => match role.verified_at.take_if(|it| it.0 == at) {
+                Some((_, until)) if now < until => None,
                 _ => Some(*role.comparison.get_or_insert(fresh)),
             },
             _ => Some(fresh),

@@ -42,7 +42,10 @@ impl Node {
         }
         let up_to_date = self.log.is_behind_or_equal(vote.last_epoch, vote.end_offset);
         let up_to_date = up_to_date || mutant::is("vote-for-stale-log");
-        let is_free = now >= self.free_to_vote_at() && self.may_vote();
+        self.record_voter_log(vote);
+        let is_free = now >= self.free_to_vote_at()
+            && self.may_vote()
+            && self.may_support((vote.last_epoch, vote.end_offset));
         let mut granted = is_free && self.role.grants(&vote.candidate, up_to_date, vote.pre_vote);
         granted |= mutant::is("vote-twice") && up_to_date && self.leader().is_none();
         if granted && !vote.pre_vote {

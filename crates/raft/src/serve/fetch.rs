@@ -80,6 +80,8 @@ impl Node {
         role.progress(fetch.replica).fetched(now, fetch.offset, end);
         role.record_voter_fetch(&fetch.replica, local, now, timeout);
         if role.is_voter(&fetch.replica) {
+            let has_started = fetch.high_watermark < 0 && role.high_watermark.is_some();
+            self.voter_fetched(now, fetch.replica.id, has_started);
             self.advance_watermark(now);
         }
     }

@@ -130,6 +130,7 @@ impl World {
             shutting_down: known.in_controlled_shutdown,
         };
         process.brokers = image.brokers.values().map(|known| (known.id, broker(known))).collect();
+        let had_current_metadata = process.has_current_metadata;
         process.know(image);
         process.lifecycle.look(&process.image);
         self.configure_shards(node, &delta);
@@ -146,7 +147,10 @@ impl World {
             incarnation_id: process.lifecycle.incarnation_id,
             is_leaving: process.lifecycle.is_leaving,
         };
-        let roles = me.roles(&delta);
+        let mut roles = me.roles(&delta);
+        if process.has_current_metadata && !had_current_metadata {
+            roles.partitions.extend(me.lagging_followers(&process.image));
+        }
         let mut failed = None;
         let mut left: Vec<Key> = Vec::new();
         for (topic, topic_id, index, _) in &roles.deletes {

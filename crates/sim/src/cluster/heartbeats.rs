@@ -45,6 +45,7 @@ pub struct Membership {
     pub incarnation_id: Uuid,
     /// The broker epoch before this process, if it ended cleanly.
     previous_epoch: i64,
+    min_isr: i32,
     machine: BrokerLifecycle,
     pub shared: Rc<Shared>,
     /// The epoch of the registration; -1 before there is one.
@@ -67,6 +68,7 @@ impl Membership {
             is_broker: plan.is_broker(node),
             incarnation_id,
             previous_epoch,
+            min_isr: plan.min_isr as i32,
             machine: BrokerLifecycle::new(settings, now),
             shared: Rc::default(),
             epoch: -1,
@@ -95,6 +97,7 @@ struct Broker<'a> {
     id: i32,
     incarnation_id: Uuid,
     previous_epoch: i64,
+    min_isr: i32,
     image: &'a Image,
     partitions: &'a BTreeMap<Key, Partition>,
     dir: (Uuid, DirState),
@@ -112,7 +115,7 @@ impl LifecycleHost for Broker<'_> {
             cluster_id: "simulated".to_owned(),
             incarnation_id: self.incarnation_id,
             listeners: vec![Listener { name, host, port: 9092, security_protocol: 0 }],
-            features: [features::registered(), vec![features::static_min_isr(1)]].concat(),
+            features: [features::registered(), vec![features::static_min_isr(self.min_isr)]].concat(),
             log_dirs: vec![self.dir.0],
             previous_broker_epoch: self.previous_epoch,
             ..BrokerRegistrationRequest::default()
@@ -148,10 +151,10 @@ impl Node {
         let state = if self.stall.is_detected(now) { DirState::Unwritable } else { DirState::Online };
         let (id, dir) = (self.id(), (self.dir_id, state));
         let Process { lifecycle, image, partitions, .. } = self.process.as_mut()?;
-        let Membership { incarnation_id, previous_epoch, .. } = *lifecycle;
+        let Membership { incarnation_id, previous_epoch, min_isr, .. } = *lifecycle;
         let result = call(
             &mut lifecycle.machine,
-            &Broker { id, incarnation_id, previous_epoch, image, partitions, dir },
+            &Broker { id, incarnation_id, previous_epoch, min_isr, image, partitions, dir },
         );
         (lifecycle.epoch, lifecycle.serving) = (lifecycle.machine.epoch(), lifecycle.machine.has_joined());
         lifecycle.shared.lease_until_ms.set(lifecycle.machine.lease_until_ms(dir.0));

@@ -102,10 +102,13 @@ impl World {
             return;
         };
         let log_end = |topic_id, index| match process.partitions.get(&(topic_id, index)) {
-            Some(it) => it.replica.log_end_for_election().map(|(epoch, offset)| LogEnd { epoch, offset }),
-            None => process.damaged.contains(&(topic_id, index)).then_some(LogEnd::NONE),
+            Some(it) => {
+                let ends = it.replica.log_ends_for_election()?;
+                Some(ends.into_iter().map(|(epoch, offset)| LogEnd { epoch, offset }).collect())
+            }
+            None => process.damaged.contains(&(topic_id, index)).then(|| vec![LogEnd::NONE]),
         };
-        let report = log_end_report(&process.image, id, process.lifecycle.epoch, log_end);
+        let report = log_end_report(&process.image, &[], (id, process.lifecycle.epoch), log_end);
         let Some((report, controller)) = report.zip(process.controller()) else { return };
         process.log_ends_at = now + BACKOFF_MS;
         let party = Party::Node { index: node, incarnation };

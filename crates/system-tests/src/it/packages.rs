@@ -37,6 +37,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("container: arguments override variables, which override a mounted file", mounted);
     tally.check("container: the default configuration without any variables", no_variables);
     tally.check("container: the variables and the volume of bitnami/kafka", bitnami);
+    tally.check("container: a dynamic quorum from the variables of bitnami/kafka 4", bitnami_dynamic);
     tally.check("container: the users of bitnami/kafka, the secrets of apache/kafka", credentials);
     tally.check("container: only the advertised listeners are set", advertised_alone);
     tally.check("container: an advertising controller and invalid arguments are rejected", refusals);
@@ -338,6 +339,29 @@ fn bitnami() -> Result<()> {
     image.start(&mut image.run(&given))?.end("TERM")?;
     let meta = fs::read_to_string(format!("{volume}/data/meta.properties"))?;
     ensure!(meta.contains(&format!("cluster.id={CLUSTER}")), "{meta}");
+    Ok(())
+}
+
+/// The first node of a dynamic quorum, with a value of continued lines.
+fn bitnami_dynamic() -> Result<()> {
+    let image = Image::make("container-bitnami-dynamic")?;
+    let [clients, controllers] = free_ports()?;
+    let (address, volume) = (format!("localhost:{controllers}"), image.dir.display().to_string());
+    let listeners = format!("PLAINTEXT://localhost:{clients},\\\n    CONTROLLER://{address}");
+    let voter = format!("0@{address}:JEXY6aqzQY-32P5TStzaFg");
+    let given = [
+        ("KAFKA_VOLUME_DIR", volume.as_str()),
+        ("KAFKA_CLUSTER_ID", CLUSTER),
+        ("KAFKA_INITIAL_CONTROLLERS", &voter),
+        ("KAFKA_CFG_NODE_ID", "0"),
+        ("KAFKA_CFG_PROCESS_ROLES", "controller,broker"),
+        ("KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", &address),
+        ("KAFKA_CFG_LISTENERS", &listeners),
+        ("KAFKA_CFG_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+    ];
+    image.start(&mut image.run(&given))?.end("TERM")?;
+    let meta = fs::read_to_string(format!("{volume}/data/meta.properties"))?;
+    ensure!(meta.contains(CLUSTER) && meta.contains("directory.id=JEXY6aqzQY-32P5TStzaFg"), "{meta}");
     Ok(())
 }
 

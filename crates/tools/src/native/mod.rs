@@ -188,7 +188,7 @@ fn unreachable(bootstrap: &str, error: &ClusterError) -> String {
         ClusterError::BadBootstrap(_) => {
             "-b takes a comma-separated list of HOST:PORT, as in -b kafka1:9092,kafka2:9092".to_owned()
         }
-        _ if waits => "start the missing controllers".to_owned(),
+        _ if waits => "start the missing controllers, unless the message names another cause".to_owned(),
         _ => format!(
             "is the cluster up? Start one with ottla dev, or give its address with -b (tried: {bootstrap})"
         ),

@@ -75,8 +75,7 @@ fn recover(arguments: &Recover) -> Result<(), String> {
     }
     let identity = read_identity(log_dir)?.filter(|it| it.node_id == Some(id));
     let Some(MetaProperties { cluster_id, directory_id: Some(directory_id), .. }) = identity else {
-        let next =
-            "format it with the cluster's id: kafka-storage.sh format --no-initial-controllers -t ID -c FILE";
+        let next = "run kafka-storage.sh format with the cluster's id; without controller.quorum.voters, add --no-initial-controllers";
         return Err(refusal(format_args!("{} is not formatted for node {id}", log_dir.display()), next));
     };
     let voter = own_voter(&config, directory_id)?;
@@ -101,13 +100,15 @@ fn recover(arguments: &Recover) -> Result<(), String> {
         _ => refusal(error, "leave out the wrong one; if it is this node's, move it away"),
     })?;
     let others = other_voters(&config, best);
-    check_stopped(&others)?;
+    let bootstrap = config.quorum.bootstrap_servers.iter().map(|it| HostPort::new(&it.host, it.port));
+    check_stopped(others.iter().map(|(_, at)| at.clone()).chain(bootstrap).collect())?;
     let replaced = Vec::from_iter(others.iter().map(|(id, at)| format!("{id}@{at}")));
+    let replaced = if replaced.is_empty() { "the former voters".to_owned() } else { replaced.join(", ") };
     println!(
         "Plan:\n  Node {id} takes the log in {}, and keeps a copy of its own files.",
         best.path.display()
     );
-    println!("  It becomes the only voter of a dynamic quorum, in place of: {}.", replaced.join(", "));
+    println!("  It becomes the only voter of a dynamic quorum, in place of: {replaced}.");
     println!(
         "  Changes that this log lacks are lost. If a broker may have a later log, compare it with --from."
     );
@@ -173,15 +174,15 @@ fn other_voters(config: &NodeConfig, best: &Survivor) -> BTreeSet<(i32, HostPort
 }
 
 /// A recovery would stop a quorum that still works, and a running controller may have a later log.
-fn check_stopped(voters: &BTreeSet<(i32, HostPort)>) -> Result<(), String> {
+fn check_stopped(addresses: BTreeSet<HostPort>) -> Result<(), String> {
     let accepts = |at: &HostPort| {
         let mut addresses = (at.host.as_str(), at.port).to_socket_addrs().into_iter().flatten();
         addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
     };
-    match voters.iter().find(|(_, at)| accepts(at)) {
+    match addresses.into_iter().find(accepts) {
         None => Ok(()),
-        Some((id, at)) => Err(refusal(
-            format_args!("controller {id} at {at} is running"),
+        Some(at) => Err(refusal(
+            format_args!("a controller is running at {at}"),
             "if most controllers can still run, start them, and no recovery is needed. Otherwise stop it, and compare its log with --from",
         )),
     }

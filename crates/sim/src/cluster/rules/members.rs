@@ -9,7 +9,8 @@ use crate::cluster::partition::Partition;
 
 /// Checks a replica on a broker whose current incarnation is registered.
 pub fn has_everything(id: i32, partition: &Partition, registered: &Registered, history: &PartitionHistory) {
-    let member = registered.isr.contains(&id) || registered.elr().contains(&id);
+    // Without ELR, the last member stays in the ISR even after a crash. It is checked when it is elected.
+    let member = (registered.isr.contains(&id) && registered.has_leader()) || registered.elr().contains(&id);
     if !member || history.is_open() {
         return;
     }

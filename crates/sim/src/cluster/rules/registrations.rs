@@ -36,6 +36,7 @@ impl Registrations {
     /// Records that a broker's replica is whole, if it is in an ISR that can commit records.
     pub fn is_whole(&mut self, id: i32, key: Key, registered: &Partition) {
         if let Some(repaired) = self.storage_faults.get_mut(&id)
+            && registered.has_leader()
             && registered.isr.contains(&id)
             && registered.isr.len() >= self.min_isr
         {

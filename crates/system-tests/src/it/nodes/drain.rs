@@ -113,6 +113,7 @@ pub(super) fn refusals() -> Result<()> {
     refuses(&rig, "node remove 3 --yes", &["static quorum", "kraft.version=1"])?;
     rig.create("pair", "1:3")?;
     rig.nodes.whole("pair")?;
+    refuses(&rig, "topic set-rf pair 1", &["deletes 1 of the replicas", "--yes"])?;
     refuses(&rig, "node drain 3 --yes", &["pair-0", "fewer racks", "--allow-fewer-racks"])?;
     rig.run("node drain 3 --yes --allow-fewer-racks")?;
     rig.create("both", "1:2")?;

@@ -3,6 +3,7 @@
 
 mod balancer;
 mod drain;
+mod mistakes;
 mod restart;
 
 use std::collections::BTreeMap;
@@ -38,6 +39,11 @@ pub fn run(tally: &mut Tally, _: System) {
     tally.check("the checks pass after a cold start, also with a broker missing", restart::cold_start);
     tally.check("a drain is interrupted, undone and resumed, and the node is removed", drain::interrupted);
     tally.check("refusals name the cause and the fix, and change nothing", drain::refusals);
+    tally.check("a voter does not start without its role or its static voters", mistakes::lost_vote);
+    tally.check(
+        "a voter on a wrong port is unavailable, and a raised min.insync.replicas applies",
+        mistakes::wrong_port_and_minimum_isr,
+    );
     tally.check("a dead broker and dedicated controllers are removed", drain::dead_and_controllers);
     tally.check(
         "the balancer fills a new broker across failovers, and rebuilds a dead one",
