@@ -43,6 +43,8 @@ pub(crate) struct Segment {
     pub(crate) swapped: u8,
     /// Whether [`Segment::check_time_index`] has passed.
     is_time_index_checked: bool,
+    /// Whether this process has truncated it, so that a reader without the log's lock may have seen other batches than it expected.
+    pub(crate) was_truncated: bool,
     /// Its holes, if it is damaged. The indexes cover the valid batches.
     pub(crate) damage: Option<Box<SegmentDamage>>,
     /// Why it awaits an [examination](crate::Examination).
@@ -118,6 +120,7 @@ impl Segment {
             synced: false,
             swapped: files.swapped,
             is_time_index_checked: false,
+            was_truncated: false,
             damage: None,
             doubt: None,
             is_index_partial: false,
@@ -614,6 +617,7 @@ impl Segment {
         self.bytes_since_index = 0;
         self.latest = None;
         self.is_time_index_checked = false;
+        self.was_truncated = true;
         let cut = match located {
             None => 0,
             Some(Located { position, .. }) => {

@@ -450,6 +450,7 @@ impl Replica {
                     rewriting.has_skipped || (rewrite.has_gaps() && (is_accepted || !rewriting.is_compacted));
                 repair.kept_files.extend(log.finish_rewrite(rewrite, has_loss, host.wall_ms())?);
                 repair.needs_whole = false;
+                self.effects.wakes = true;
             }
         }
         Ok(None)

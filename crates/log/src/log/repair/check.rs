@@ -129,8 +129,13 @@ impl Log {
         let mut check =
             Some(self.begin_check(suspect.base)).filter(|check| check.result.key == suspect.key)?;
         match &suspect.finding {
-            // The cleaner reads these indexes without the log's lock, so a truncation may have changed the one that it reports.
+            // The cleaner reads without the log's lock, so a truncation may have changed the file that it reports.
             Finding::Invalid(FileKind::TxnIndex, _) => check = check.through_cache(),
+            Finding::Invalid(FileKind::Log, _)
+                if self.segments[self.segment_at(suspect.base)].was_truncated =>
+            {
+                check = check.through_cache();
+            }
             Finding::Invalid(kind, problem) if !check.result.was_damaged => {
                 check.result.kind = Some(*kind);
                 check.result.problem = Some(problem.clone());
