@@ -16,7 +16,7 @@ mod committed;
 mod deprecated;
 mod driver;
 mod engine;
-mod files;
+pub mod files;
 pub mod format;
 mod handle;
 mod listener;

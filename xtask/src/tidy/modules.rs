@@ -26,7 +26,17 @@ const BROKER: &[Module] = &[
     ("mirror", &["lifecycle", "partition"]),
     (
         "controller",
-        &["config", "lifecycle", "metadata", "mirror", "partition", "security", "start_error", "storage"],
+        &[
+            "alarms",
+            "config",
+            "lifecycle",
+            "metadata",
+            "mirror",
+            "partition",
+            "security",
+            "start_error",
+            "storage",
+        ],
     ),
     ("fetcher", &["config", "lifecycle", "partition"]),
     ("movers", &["controller", "lifecycle", "log_manager", "partition"]),
@@ -57,6 +67,7 @@ const BROKER: &[Module] = &[
     (
         "observe",
         &[
+            "alarms",
             "config",
             "controller",
             "coordinator",

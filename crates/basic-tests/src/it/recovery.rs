@@ -110,7 +110,7 @@ fn metadata() -> Result<()> {
     let mut start = System::Ottla.program("kafka-server-start")?;
     expect_failure(
         start.arg(site.properties()).current_dir(&site.dir),
-        &["__cluster_metadata-0", &name, "at byte "],
+        &["__cluster_metadata-0", &name, "is corrupt at position "],
     )?;
     ensure!(fs::read(&log)? == bytes, "the file is as it was");
     Ok(())

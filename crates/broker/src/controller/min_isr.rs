@@ -7,11 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_log::fs::RealDisk;
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::{BROKER, MIN_INSYNC_REPLICAS};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_quorum::files;
 use tracing::{info, warn};
 
 use super::{ControllerHost, ControllerRequest as _};
@@ -43,10 +45,10 @@ impl ControllerHost {
     pub(crate) fn apply_min_isr(self: &Arc<Self>) {
         let path = self.quorum.directory().join(FILE_NAME);
         let configured = self.replicas.static_config().topic_defaults.min_insync_replicas;
-        let former: Option<i32> =
-            std::fs::read_to_string(&path).ok().and_then(|text| text.trim().parse().ok());
+        let stored = files::read(&RealDisk, &path).ok().flatten().unwrap_or_default();
+        let former: Option<i32> = str::from_utf8(&stored).ok().and_then(|text| text.trim().parse().ok());
         let remember = move || {
-            if let Err(error) = std::fs::write(&path, format!("{configured}\n")) {
+            if let Err(error) = files::replace(&RealDisk, &path, format!("{configured}\n").as_bytes()) {
                 warn!(
                     "failed to write {}: {error}; the next change of {MIN_INSYNC_REPLICAS} may not be applied",
                     path.display()

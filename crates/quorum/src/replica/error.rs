@@ -49,7 +49,7 @@ pub enum QuorumError {
         source: MetadataError,
     },
     /// A stored batch is corrupt.
-    #[error("{} is damaged at byte {position}: {source}", file.display())]
+    #[error("{} is corrupt at position {position}: {source}", file.display())]
     Damaged {
         /// The segment.
         file: PathBuf,
