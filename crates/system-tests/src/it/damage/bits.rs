@@ -105,7 +105,10 @@ pub fn run(reader: Reader, bit: Bit) -> Result<()> {
 /// Copies the topics to a new cluster.
 fn copy(source: &Rig, reader: Reader) -> Result<Rig> {
     let dir = scratch("damage-bits-copy")?;
-    let copy = Rig::started(&Program::of(System::Ottla), &dir, 1, &[])?;
+    let mut copy = Rig::new(&Program::of(System::Ottla), &dir, 1)?;
+    // A mirror refuses a source with its own cluster id.
+    copy.cluster_id = "JEXY6aqzQY-32P5TStzaFg".to_owned();
+    copy.start()?;
     let store = format!("file://{}", dir.join("backup").display());
     let address = format!("127.0.0.1:{}", source.node(1).port);
     let commands = match reader {

@@ -150,7 +150,7 @@ pub(super) fn dead_and_controllers() -> Result<()> {
     fails(&mut rig.command(&format!("node remove {active} --yes"))?, &["--allow-fragile-quorum"])?;
     rig.nodes.kill(others[0])?;
     until("the dead voter is seen to lag", LIMIT, || {
-        Ok(rig.run(&format!("node remove {active} --plan")).is_err())
+        Ok(rig.run(&format!("node remove {active} --plan --allow-fragile-quorum")).is_err())
     })?;
     fails(&mut rig.command(&format!("node remove {active} --yes"))?, &["no caught-up majority"])?;
     ensure!(is_voter(&rig, active)?);

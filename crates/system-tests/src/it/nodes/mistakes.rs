@@ -7,7 +7,6 @@ use anyhow::{Context, Result, ensure};
 use super::{LIMIT, Rig, fails};
 use crate::cluster::nodes::{Shape, Voters};
 use crate::programs::until;
-use crate::server::free_ports;
 
 fn started(name: &str, voters: Voters) -> Result<Rig> {
     let mut rig = Rig::new(name, Shape::Combined(3), voters, &[], &[("min.insync.replicas", "1")])?;
@@ -53,7 +52,8 @@ pub(super) fn wrong_port_and_minimum_isr() -> Result<()> {
     let mut rig = started("nodes-wrong-port", Voters::Dynamic)?;
     let (id, file) = stop_follower(&mut rig)?;
     let line = file.lines().find(|line| line.starts_with("listeners=")).context("the listeners")?;
-    let (listeners, [other]) = (&line["listeners=".len()..], free_ports()?);
+    let listeners = &line["listeners=".len()..];
+    let other = rig.ops_ports.last().context("a port that no node of three uses")?;
     let port = rig.nodes.node(id).controller_port.context("a controller")?;
     let moved = listeners.replace(&format!(":{port}"), &format!(":{other}"));
     rig.nodes.configure(id, &[("listeners", &moved), ("advertised.listeners", listeners)])?;
