@@ -65,6 +65,11 @@ checks() {
   await has 1 StatusText Serving
   returns ottla node check ready
 
+  # A voter that has never run would wait for both others.
+  returns systemctl start ottla@3
+  await has 3 StatusText Serving
+  returns systemctl stop ottla@3
+
   # Node 2 fails to restart, so node 1 restarts without a quorum.
   sed -i /^node.id/d /etc/ottla/2.properties
   pid=$(systemctl show --value --property MainPID ottla@1)

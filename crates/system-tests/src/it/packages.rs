@@ -40,7 +40,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("container: a dynamic quorum from the variables of bitnami/kafka 4", bitnami_dynamic);
     tally.check("container: the users of bitnami/kafka, the secrets of apache/kafka", credentials);
     tally.check("container: only the advertised listeners are set", advertised_alone);
-    tally.check("container: an advertising controller and invalid arguments are rejected", refusals);
+    tally.check("container: invalid arguments are rejected", refusals);
     Ok(())
 }
 
