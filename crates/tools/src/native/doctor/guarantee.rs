@@ -133,7 +133,8 @@ async fn check_elr(findings: &mut Findings, cluster: &Cluster) {
     match cluster.any(&request).await {
         Ok(versions) if has_elr(&versions) => {}
         Ok(_) => findings.warn(format_args!(
-            "outside the guarantee: {ELIGIBLE_LEADER_REPLICAS} is 0; raise it with kafka-features.sh upgrade"
+            "{ELIGIBLE_LEADER_REPLICAS} is 0, so a partition whose last in-sync replica crashes waits for all its replicas; raise it \
+             with kafka-features.sh upgrade"
         )),
         Err(why) => findings.warn(format_args!("failed to describe the features: {why}")),
     }
