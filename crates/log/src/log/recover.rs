@@ -314,7 +314,12 @@ impl Log {
             if let Some(epoch) = epoch
                 && (is_last || !is_trusted || epochs.latest().is_none_or(|it| it.start_offset <= first))
             {
-                epochs.found(epoch, first);
+                // The log's first batch has no neighbour before it. If its epoch is too high, the log must still start there.
+                let oldest =
+                    epochs.entries().first().filter(|it| it.epoch > epoch && it.start_offset >= base);
+                let start =
+                    oldest.filter(|_| segment.size > size).map_or(first, |it| it.start_offset.min(first));
+                epochs.found(epoch, start);
             }
             let mut pushed = Ok(());
             replay.apply_in_epoch(&entry, epoch, |aborted| pushed = segment.aborted.push(files, &aborted));
