@@ -67,7 +67,7 @@ checks() {
 
   # A voter that has never run would wait for both others.
   returns systemctl start ottla@3
-  await has 3 StatusText Serving
+  await ottla node check ready --url http://127.0.0.1:8783
   returns systemctl stop ottla@3
 
   # Node 2 fails to restart, so node 1 restarts without a quorum.
