@@ -228,7 +228,11 @@ pub(crate) fn restore(
     while next < log.end() {
         let run = log.read(next, SCAN_BYTES)?;
         let found = batches::decode_run(run).map_err(|source| log.damage(next, source))?;
-        let Some(last) = found.last().map(|batch| batch.last_offset) else {
+        // No CRC covers a base offset, but the metadata log has no gaps.
+        let continued = found
+            .iter()
+            .try_fold(next, |next, batch| (batch.base_offset <= next).then_some(batch.last_offset + 1));
+        let Some(end) = continued.filter(|end| *end > next) else {
             return Err(QuorumError::Gap { from: next, start: log.start() });
         };
         for (offset, record) in found.into_iter().flat_map(|batch| batch.control) {
@@ -239,7 +243,7 @@ pub(crate) fn restore(
                 None => {}
             }
         }
-        next = last + 1;
+        next = end;
     }
     let known = snapshots.known().iter().map(|(id, size)| (*id, *size));
     let view = LogView::new(log.start(), log.end(), log.epochs(), known);

@@ -9,6 +9,21 @@ use ottla_base::ids::{LeaderEpoch, Offset};
 use crate::message::VoteRequest;
 use crate::node::Node;
 
+/// How far a node that has started with an empty log is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Refill {
+    Due,
+    /// It has some records, and knows that it lacks committed ones.
+    Begun,
+    Done,
+}
+
+impl Refill {
+    pub(crate) fn begun(self) -> Refill {
+        if self == Refill::Due { Refill::Begun } else { self }
+    }
+}
+
 impl Node {
     /// Returns whether the node's files are a copy, and it has not caught up with a leader since.
     pub fn is_copy(&self) -> bool {
@@ -18,7 +33,8 @@ impl Node {
     /// Returns the voters that this node must hear from before it helps to elect a leader with records.
     pub fn awaited_voters(&self) -> impl Iterator<Item = i32> {
         let is_new = self.voter_logs.values().all(|(_, end)| *end == 0);
-        let is_in_doubt = self.is_voter() && (self.is_copy || (self.log.end() == 0 && !is_new));
+        let is_in_doubt = self.is_voter()
+            && (self.is_copy || self.refill == Refill::Begun || (self.log.end() == 0 && !is_new));
         self.other_voters().filter(move |id| is_in_doubt && !self.voter_logs.contains_key(id))
     }
 
@@ -34,7 +50,7 @@ impl Node {
 
     /// Returns whether this node may support a candidate, or itself, whose log has this last epoch and end offset.
     pub(crate) fn may_support(&self, log: (LeaderEpoch, Offset)) -> bool {
-        let is_in_doubt = self.is_copy || self.log.end() == 0;
+        let is_in_doubt = self.is_copy || self.refill == Refill::Begun || self.log.end() == 0;
         // The voters of a new quorum must not wait for each other.
         let is_new = log.1 == 0 && self.voter_logs.values().all(|(_, end)| *end == 0);
         !is_in_doubt

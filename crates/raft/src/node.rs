@@ -53,6 +53,7 @@ pub struct Node {
     /// See [`Self::new_abstaining`].
     pub(crate) is_abstaining: bool,
     pub(crate) is_copy: bool,
+    pub(crate) refill: crate::doubt::Refill,
     /// The last epoch and end offset of each voter's log, from its Vote requests since there was a leader.
     pub(crate) voter_logs: BTreeMap<i32, (LeaderEpoch, Offset)>,
     stopped: bool,
@@ -96,6 +97,7 @@ impl Node {
         log.check_snapshot()?;
         let mut node = Node {
             connections: Connections::new(&config),
+            refill: if log.end() == 0 { crate::doubt::Refill::Due } else { crate::doubt::Refill::Done },
             random: Random::new(seed),
             epoch: 0,
             role: Role::Unattached(crate::role::Unattached { leader: None, voted: None, election_at: NEVER }),

@@ -5,11 +5,9 @@
 //! has a record of the recovered quorum, and with it the new voters. The epoch is in `quorum-state`, so this survives a restart.
 
 use ottla_base::ids::LeaderEpoch;
+pub use ottla_base::ids::RECOVERY_EPOCHS;
 
 use crate::node::Node;
-
-/// How far a recovery raises the epoch.
-pub const RECOVERY_EPOCHS: LeaderEpoch = 20_000_000;
 
 /// Returns whether a recovery lies between two epochs. The old quorum may have held elections that the recovery did not know of.
 pub(crate) fn is_recovery_between(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {

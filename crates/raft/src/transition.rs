@@ -274,7 +274,7 @@ impl Node {
         };
         self.enter(self.epoch, Role::Leader(Box::new(leader)), true);
         self.leader_found();
-        self.is_copy = false;
+        (self.is_copy, self.refill) = (false, crate::doubt::Refill::Done);
         let mut first = vec![Control::LeaderChange { leader: local, voters: set.ids().collect(), granting }];
         // Write the voter set if it exists only in the bootstrap checkpoint, or if the leader's own entry is
         // outdated. A new address is checked first if other voters depend on it.

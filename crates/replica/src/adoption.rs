@@ -42,7 +42,9 @@ impl Replica {
     ///
     /// Only a leader that is alone in the ISR can have lost committed records, and only if it had a predecessor.
     pub fn begin_tier_hold(&mut self, remote: Option<&RemoteLog>, host: &impl Host) {
-        let is_alone = self.leader().is_some_and(|leader| leader.isr().len() == 1);
+        // A topic that was created again starts above leader epoch 0, but in partition epoch 0.
+        let is_alone =
+            self.leader().is_some_and(|leader| leader.isr().len() == 1 && leader.partition_epoch() > 0);
         let is_suspect = is_alone && self.leader_epoch > 0 && !mutant::is("tier-leader-shadows-store");
         self.tier_hold = match (&self.log, remote) {
             _ if !is_suspect || !self.config.remote.enabled => TierHold::None,

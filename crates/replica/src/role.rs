@@ -138,7 +138,9 @@ impl Replica {
         let batch = log.begin_read(start, 1, true, ReadUpTo::LogEnd).and_then(|read| read.slice.to_vec());
         let is_last =
             |bytes: Vec<u8>| Batch::parse(&bytes).is_ok_and(|it| it.last_offset() + 1 == log.log_end());
-        if !batch.is_ok_and(is_last) || log.epoch_at(start - 1) > Some(current) {
+        // A batch that contradicts its epoch shows that the checkpoint is damaged instead.
+        let is_damaged = matches!(batch, Err(ottla_log::Error::Corrupt { .. }));
+        if !(is_damaged || batch.is_ok_and(is_last)) || log.epoch_at(start - 1) > Some(current) {
             return false;
         }
         warn!(

@@ -5,6 +5,7 @@ use ottla_raft::{Fault, Read, RequestId, Response};
 
 use super::{Replica, Time};
 use crate::listener::{Listener, Transport};
+use crate::refetch::is_damage;
 
 impl<L: Listener, T: Transport> Replica<L, T> {
     /// Reads the bytes that `read` specifies into the response and sends it.
@@ -20,6 +21,14 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             (Response::Fetch(fetch), Some(Read::Log { from, max_bytes })) => {
                 match self.log.read(from, max_bytes.max(0) as usize) {
                     Ok(records) => fetch.records = records,
+                    Err(error) if is_damage(&error) && self.node.voters().len() >= 3 => {
+                        tracing::error!(
+                            "the metadata log is damaged: {error}; this controller resigns, so that another one serves those \
+                             records; restart it to fetch the log again"
+                        );
+                        fetch.error = Fault::UnknownServerError;
+                        self.node.resign(now.monotonic, self.node.epoch());
+                    }
                     Err(error) => {
                         tracing::warn!(%error, "failed to read the metadata log for a Fetch response");
                         fetch.error = Fault::UnknownServerError;

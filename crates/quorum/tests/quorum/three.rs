@@ -210,6 +210,48 @@ fn a_linearizable_read_needs_a_majority() {
     assert!(read(leader).is_err());
 }
 
+/// Changes one bit of the batch that has `text`, at this distance from the batch's start.
+fn change_a_bit(directory: &std::path::Path, text: &str, at: usize) {
+    let path = directory.join(ottla_quorum::METADATA_DIRECTORY).join("00000000000000000000.log");
+    let (mut bytes, mut start) = (std::fs::read(&path).expect("the log"), 0);
+    loop {
+        let batch = ottla_records::Batch::parse(&bytes[start..]).expect("a batch with the text");
+        if batch.bytes().windows(text.len()).any(|window| window == text.as_bytes()) {
+            break;
+        }
+        start += batch.bytes().len();
+    }
+    bytes[start + at] ^= 1;
+    std::fs::write(path, bytes).expect("the log");
+}
+
+#[test]
+fn a_voter_whose_last_batch_has_moved_fetches_its_log_again() {
+    let mut trio = Trio::start();
+    let (leader, _) = trio.commit("the last batch");
+    trio.everybody_has(&["the last batch"]);
+    let damaged = leader % 3 + 1;
+    trio.down(damaged, true);
+    change_a_bit(trio.directory(damaged), "the last batch", 6);
+    trio.up(damaged);
+    trio.commit("b");
+    trio.everybody_has(&["the last batch", "b"]);
+}
+
+#[test]
+fn a_leader_with_a_damaged_log_lets_another_voter_serve_it() {
+    let mut trio = Trio::start();
+    let (leader, _) = trio.commit("a");
+    trio.everybody_has(&["a"]);
+    let behind = leader % 3 + 1;
+    trio.down(behind, true);
+    let (leader, _) = trio.commit("the damaged batch");
+    trio.everybody_has(&["a", "the damaged batch"]);
+    change_a_bit(trio.directory(leader), "the damaged batch", 30);
+    trio.up(behind);
+    trio.everybody_has(&["a", "the damaged batch"]);
+}
+
 #[test]
 fn a_voter_that_has_lost_its_log_elects_nobody_until_it_has_fetched_it_again() {
     let mut trio = Trio::start();

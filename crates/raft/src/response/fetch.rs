@@ -5,6 +5,7 @@ use ottla_base::mutant;
 
 use super::CommonOutcome;
 use crate::comparison::Verdict;
+use crate::doubt::Refill;
 use crate::message::{FetchResponse, Leader};
 use crate::node::Node;
 use crate::role::{Download, Follower, Role};
@@ -121,6 +122,9 @@ impl Node {
         let is_behind = leader_watermark < 0 || reached < leader_watermark;
         self.is_abstaining &= is_behind;
         self.is_copy &= is_behind;
+        if leader_watermark >= 0 {
+            self.refill = if is_behind { self.refill.begun() } else { Refill::Done };
+        }
         // The sooner the leader checks a new address, the sooner a wrong one shows in its description of the quorum.
         if reached == leader_watermark
             && reached >= 0

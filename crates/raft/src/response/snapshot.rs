@@ -65,7 +65,11 @@ impl Node {
         if let Role::Follower(role) = &mut self.role {
             role.download = None;
         }
+        // The leader may have committed records after its snapshot, so the node has not caught up yet.
+        let doubts = (self.is_abstaining, self.is_copy, self.refill);
         self.follow_watermark(id.end_offset);
+        (self.is_abstaining, self.is_copy, self.refill) = doubts;
+        self.refill = self.refill.begun();
         self.drive(now);
     }
 

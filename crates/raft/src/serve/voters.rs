@@ -151,6 +151,22 @@ impl Node {
             let reason = format!("Cannot remove voter {} from the set of voters", remove.voter.id);
             return Err((Fault::VoterNotFound, Some(reason)));
         };
+        // The new voters must commit the change, so without most of them the quorum would stop.
+        if let Role::Leader(role) = &self.role {
+            let has_fetched = |id: i32| {
+                let mut voters = role.voters.values().filter(|voter| voter.key.id == id);
+                voters.any(|voter| voter.last_fetch.is_some_and(|at| now - at < self.config.fetch_timeout_ms))
+            };
+            let silent: Vec<i32> =
+                next.ids().filter(|id| *id != self.config.node_id && !has_fetched(*id)).collect();
+            if next.len() - silent.len() < next.majority() {
+                let reason = format!(
+                    "Cannot remove voter {}, because the quorum would stop: the voters {silent:?} do not fetch. Start or remove them first",
+                    remove.voter.id
+                );
+                return Err((Fault::RequestTimedOut, Some(reason)));
+            }
+        }
         let appended = self.append_voters(now, next);
         let until = now + self.config.request_timeout_ms;
         if let Role::Leader(role) = &mut self.role {
