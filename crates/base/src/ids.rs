@@ -4,6 +4,8 @@
 pub type Offset = i64;
 /// Epoch of a partition leader or Raft leader. Increases with every election.
 pub type LeaderEpoch = i32;
+/// How far the recovery of a metadata quorum raises its epoch.
+pub const RECOVERY_EPOCHS: LeaderEpoch = 20_000_000;
 /// Identity of an idempotent or transactional producer.
 pub type ProducerId = i64;
 /// Epoch of a producer id; a higher one fences the lower ones.

@@ -69,7 +69,7 @@ impl<'a> ChangeBuilder<'a> {
             index,
             view,
             acceptable: Box::new(move |broker| image.is_active(broker)),
-            min_isr: view.min_isr(topic),
+            min_isr: view.min_isr(topic, partition),
             elr_enabled: image.features.elr_enabled(),
             compares_all_logs: view.compares_all_logs(topic, partition),
             election: Election::Online,

@@ -117,6 +117,7 @@ impl View<'_> {
                 let mut placed = Vec::with_capacity(additional);
                 for assignment in assignments {
                     self.validate_assignment(&assignment.broker_ids, Some(replicas))?;
+                    self.check_uncordoned(&assignment.broker_ids, &[])?;
                     placed.push(assignment.broker_ids.clone());
                 }
                 placed
@@ -128,6 +129,7 @@ impl View<'_> {
         };
         let version = self.image.metadata_version();
         let elr = self.image.features.elr_enabled();
+        let leader_epoch = self.first_leader_epoch(&topic.name);
         let mut records = Vec::with_capacity(additional);
         for (index, brokers) in (existing as i32..).zip(&placed) {
             let Some(partition) = self.new_partition(brokers) else {
@@ -148,7 +150,8 @@ impl View<'_> {
                     ),
                 };
             };
-            let (record, record_version) = partition.to_record(topic.id, index, version, elr);
+            let (mut record, record_version) = partition.to_record(topic.id, index, version, elr);
+            record.leader_epoch = leader_epoch;
             records.push((MetadataRecord::PartitionRecord(record), record_version));
         }
         Ok(records)

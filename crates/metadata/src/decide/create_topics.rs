@@ -205,6 +205,7 @@ impl View<'_> {
                 );
             }
             self.validate_assignment(&assignment.broker_ids, replication_factor)?;
+            self.check_uncordoned(&assignment.broker_ids, &[])?;
             replication_factor = Some(assignment.broker_ids.len());
             let Some(partition) = self.new_partition(&assignment.broker_ids) else {
                 return reject(
@@ -340,8 +341,10 @@ impl NewTopics {
         self.records.extend(clear);
         let version = view.image.metadata_version();
         let elr = view.image.features.elr_enabled();
+        let leader_epoch = view.first_leader_epoch(name);
         for (index, partition) in (0..).zip(partitions) {
-            let (record, record_version) = partition.to_record(id, index, version, elr);
+            let (mut record, record_version) = partition.to_record(id, index, version, elr);
+            record.leader_epoch = leader_epoch;
             self.records.push((MetadataRecord::PartitionRecord(record), record_version));
         }
     }

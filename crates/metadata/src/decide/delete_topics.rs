@@ -117,6 +117,11 @@ impl View<'_> {
             }
             deletions.records.clear();
         }
+        let deleted = deletions.results.iter().filter(|result| result.error_code == 0);
+        let deleted: Vec<&Topic> =
+            deleted.filter_map(|it| Some(&**self.image.topics.by_id(it.topic_id)?)).collect();
+        let room = MAX_RECORDS_PER_REQUEST - deletions.records.len();
+        deletions.records.extend(self.remember_deleted(&deleted, room));
         let response = DeleteTopicsResponse { throttle_time_ms: 0, responses: deletions.results };
         Decision::atomic(deletions.records, response)
     }

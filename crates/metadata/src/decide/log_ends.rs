@@ -81,10 +81,8 @@ pub fn log_end_report(
         && image.metadata_version().has_controller_registration();
     let is_due = if is_read { awaits_log_end } else { needs_log_end };
     for (topic, index, partition) in image.partitions().filter(|(.., it)| is_due(it, broker_id)) {
-        let Some(mut ends) = log_ends(topic.id, index) else { continue };
-        if !is_marked(partition) {
-            ends.truncate(1);
-        }
+        // All epochs, because the partition may be marked while this report is the broker's last.
+        let Some(ends) = log_ends(topic.id, index) else { continue };
         let entry =
             |end: LogEnd| BrokerState { broker_id: end.epoch.unwrap_or(-1), broker_epoch: end.offset };
         topics.entry(topic.id).or_default().push(PartitionData {

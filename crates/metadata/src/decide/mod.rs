@@ -15,6 +15,7 @@ mod controllers;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
+mod deleted_topics;
 mod directories;
 mod elect;
 mod features;
@@ -331,9 +332,9 @@ impl View<'_> {
         }
     }
 
-    fn min_isr(&self, topic: &crate::image::Topic) -> usize {
+    fn min_isr(&self, topic: &crate::image::Topic, partition: &crate::image::Partition) -> usize {
         let settings = self.settings;
-        self.image.effective_min_isr(topic, settings.node_id, settings.static_min_insync_replicas)
+        self.image.effective_min_isr(topic, partition, settings.node_id, settings.static_min_insync_replicas)
     }
 
     fn unclean_election_enabled(&self, topic: &str) -> bool {

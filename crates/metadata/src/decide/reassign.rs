@@ -78,6 +78,7 @@ impl View<'_> {
         allow_change: bool,
     ) -> Result<Option<Record>, ApiError> {
         self.validate_assignment(target, None)?;
+        self.check_uncordoned(target, &partition.replicas)?;
         // The replica count after any ongoing reassignment completes.
         let stays = |id: &&i32| !partition.removing().contains(id);
         let current = partition.replicas.iter().filter(stays).count();
@@ -188,6 +189,20 @@ impl View<'_> {
             }
         }
         ListPartitionReassignmentsResponse { throttle_time_ms: 0, error_code: 0, error_message: None, topics }
+    }
+
+    /// Rejects a new replica on a broker whose log directories are all cordoned. The `existing` ones may stay.
+    pub(super) fn check_uncordoned(&self, replicas: &[i32], existing: &[i32]) -> Result<(), ApiError> {
+        let is_cordoned = |id: i32| self.image.broker(id).is_some_and(|it| !it.has_uncordoned_dirs());
+        match replicas.iter().find(|id| !existing.contains(id) && is_cordoned(**id)) {
+            Some(broker) => Err(ApiError::new(
+                ErrorCode::InvalidReplicaAssignment,
+                format!(
+                    "The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
+                ),
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Rejects a replica list that is empty, has a duplicate or unregistered broker, or does not have the

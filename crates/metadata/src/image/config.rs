@@ -62,9 +62,14 @@ impl ConfigResource {
 /// Keys and values of one resource.
 pub type ConfigMap = BTreeMap<String, String>;
 
-/// Returns whether a cluster-wide key holds state that the brokers write: the schema registry's checkpoint, or a recorded deletion.
+/// The prefix of the cluster-wide keys in which the controller remembers the leader epochs of deleted topics.
+pub const DELETED_TOPIC_PREFIX: &str = "ottla.deleted.topic.";
+
+/// Returns whether a cluster-wide key holds state that the nodes write: the schema registry's checkpoint, or a recorded deletion.
 pub fn is_cluster_state(key: &str) -> bool {
-    key == "ottla.schema.registry.checkpoint" || key.starts_with("ottla.deleted.records.")
+    key == "ottla.schema.registry.checkpoint"
+        || key.starts_with("ottla.deleted.records.")
+        || key.starts_with(DELETED_TOPIC_PREFIX)
 }
 
 /// All dynamic configurations.

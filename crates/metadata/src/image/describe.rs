@@ -104,15 +104,19 @@ impl Image {
             .or_else(|| self.configs.get(&ConfigResource::new(BROKER, ""), key))
     }
 
-    /// Returns `min.insync.replicas`, capped by the replication factor of the topic's first partition
-    /// (Kafka's `getTopicEffectiveMinIsr`).
-    pub fn effective_min_isr(&self, topic: &Topic, node_id: i32, static_default: i32) -> usize {
+    /// Returns `min.insync.replicas`, capped by the partition's replica count, as its leader applies it.
+    pub fn effective_min_isr(
+        &self,
+        topic: &Topic,
+        partition: &Partition,
+        node_id: i32,
+        static_default: i32,
+    ) -> usize {
         let configured = self
             .dynamic_topic_config(&topic.name, node_id, MIN_INSYNC_REPLICAS)
             .and_then(|value| value.trim().parse::<i32>().ok())
             .unwrap_or(static_default);
-        let replication_factor = topic.partition(0).map_or(usize::MAX, |partition| partition.replicas.len());
-        usize::try_from(configured).unwrap_or(0).min(replication_factor)
+        usize::try_from(configured).unwrap_or(0).min(partition.replicas.len())
     }
 
     /// Returns the effective `unclean.leader.election.enable` of a topic.

@@ -4,6 +4,7 @@ mod acl_index;
 mod apache_log;
 mod controlled_shutdown;
 mod imports;
+mod kafka_bugs;
 mod log_ends;
 mod many_nodes;
 mod new_disks;

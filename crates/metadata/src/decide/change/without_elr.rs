@@ -22,7 +22,8 @@ impl View<'_> {
         let [last] = partition.isr[..] else { return false };
         let static_min_isr = |id| Some(self.image.broker(id)?.features.get(STATIC_MIN_ISR)?.max);
         !self.image.features.elr_enabled()
-            && static_min_isr(last).is_some_and(|it| self.image.effective_min_isr(topic, last, it.into()) > 1)
+            && static_min_isr(last)
+                .is_some_and(|it| self.image.effective_min_isr(topic, partition, last, it.into()) > 1)
             && partition
                 .replicas
                 .iter()

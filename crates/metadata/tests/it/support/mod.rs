@@ -224,11 +224,8 @@ impl Cluster {
             if elr {
                 let fenced = |id: &i32| image.broker(*id).is_none_or(|broker| broker.fenced);
                 assert!(!p.isr.iter().any(fenced), "no fenced broker in the ISR; {}", at());
-                let min = image.effective_min_isr(topic, 1, 1);
-                // The first partition caps the minimum: when it is moved to fewer replicas, the others notice later.
-                let is_capped =
-                    topic.partition(0).is_some_and(|first| first.replicas.len() < p.replicas.len());
-                assert!(is_capped || p.isr.len() < min || p.elr().is_empty(), "{}", at());
+                let min = image.effective_min_isr(topic, p, 1, 1);
+                assert!(p.isr.len() < min || p.elr().is_empty(), "{}", at());
             }
         }
         assert_eq!(partitions, image.topics.partition_count());
