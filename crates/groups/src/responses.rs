@@ -40,6 +40,9 @@ pub(crate) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponse
 
 /// Builds a SyncGroup error response.
 pub(crate) fn sync_error(error: ErrorCode) -> Response {
+    // The Java consumer takes this error of SyncGroup for a fatal one (KAFKA-21468).
+    let error =
+        if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::RebalanceInProgress } else { error };
     Response::SyncGroup(SyncGroupResponse { error_code: error.code(), ..Default::default() })
 }
 

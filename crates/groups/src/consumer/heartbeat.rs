@@ -49,12 +49,17 @@ impl ConsumerGroup {
             check_expression(expression)?;
         }
         let before = self.currents.get(replaced.as_deref().unwrap_or(id)).cloned().unwrap_or_default();
+        // Counting the votes visits every member, so ordinary heartbeats skip it.
+        let usual = config.default_assignor();
+        let may_vote = request.member_epoch == 0 || request.server_assignor.is_some();
+        let old_assignor = may_vote.then(|| self.assignor(usual));
         let mut step = StepBuilder::of(self);
         if let Some(old) = replaced {
             step.replace(&old, id);
         }
         let subscribes = step.update_member(sender, request);
-        step.refresh_topics(subscribes == SubscriptionChange::TopicsChanged, topics);
+        let has_new_assignor = old_assignor.is_some_and(|old| old != step.group.assignor(usual));
+        step.refresh_topics(subscribes == SubscriptionChange::TopicsChanged || has_new_assignor, topics);
         step.assign_partitions(sender.wall_ms, topics, config);
         let is_new = subscribes != SubscriptionChange::Unchanged;
         let rebalance_timer = match step.reconcile_member(id, owned.as_ref(), is_new, topics) {
@@ -119,7 +124,8 @@ impl ConsumerGroup {
         config: &ConsumerConfig,
     ) -> Result<Option<String>, RequestError> {
         let (id, joins) = (&request.member_id, request.member_epoch == 0);
-        if !self.has_member(id) {
+        let is_known_instance = request.instance_id.as_deref().is_some_and(|it| self.holder(it).is_some());
+        if !self.has_member(id) && !is_known_instance {
             self.check_size(config.max_size)?;
         }
         if joins {
@@ -213,7 +219,8 @@ impl ConsumerGroup {
                 |member: &MemberMetadata| member.subscribed_topic_regex.as_ref() == Some(&expression);
             if step.group.members.values().any(requests) {
                 let before = step.group.own.expressions.get(&expression);
-                is_new |= before.map_or(&[][..], |before| &before.topics) != resolved.topics;
+                // Even without matches: its subscribers may have given up partitions that others must take.
+                is_new |= before.is_none_or(|before| before.topics != resolved.topics);
                 step.write(Change::Own(Own::Expression(expression, Some(resolved))));
             }
         }

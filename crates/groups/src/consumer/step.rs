@@ -52,6 +52,10 @@ impl StepBuilder<'_, Consumer> {
         };
         update(&mut member.instance_id, &request.instance_id);
         update(&mut member.rack_id, &request.rack_id);
+        if request.member_epoch == 0 {
+            // A static member may return without the assignor that it asked for before.
+            member.server_assignor = None;
+        }
         update(&mut member.server_assignor, &request.server_assignor);
         update(&mut member.subscribed_topic_regex, &request.subscribed_topic_regex);
         if request.rebalance_timeout_ms != -1 {

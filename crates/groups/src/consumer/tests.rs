@@ -312,3 +312,42 @@ fn group_is_described_and_deleted_by_its_tombstones() {
     }
     assert!(stage.group.is_empty() && stage.group.currents.is_empty() && stage.group.targets.is_empty());
 }
+
+#[test]
+fn static_member_returns_to_a_full_group() {
+    let mut stage = Stage::new(&[("t", 2)]);
+    stage.config.max_size = 1;
+    assert_eq!(stage.beat(&of_instance(join("m1", &["t"]), "i")), "2 [0,1]");
+    assert_eq!(stage.beat(&of_instance(join("m2", &["t"]), "i")), "UNRELEASED_INSTANCE_ID");
+    stage.beat(&of_instance(heartbeat("m1", -2), "i"));
+    assert_eq!(stage.beat(&of_instance(join("m3", &["t"]), "j")), "GROUP_MAX_SIZE_REACHED");
+    assert_eq!(stage.beat(&of_instance(join("m2", &["t"]), "i")), "2 [0,1]");
+}
+
+#[test]
+fn new_assignor_causes_a_new_assignment() {
+    let mut stage = Stage::new(&[("t", 2)]);
+    stage.beat(&of_instance(join("m1", &["t"]), "i"));
+    let mut last = "m1";
+    for (member, assignor, epoch) in [("m2", Some("uniform"), 2), ("m3", Some("range"), 3), ("m4", None, 4)] {
+        stage.beat(&of_instance(heartbeat(last, -2), "i"));
+        stage.now_ms += 1_000;
+        let server_assignor = assignor.map(str::to_owned);
+        let request = ConsumerGroupHeartbeatRequest { server_assignor, ..join(member, &["t"]) };
+        assert_eq!(stage.beat(&of_instance(request, "i")), format!("{epoch} [0,1]"), "after {last}");
+        last = member;
+    }
+}
+
+#[test]
+fn regex_without_matches_causes_a_new_assignment() {
+    let mut stage = Stage::new(&[("t", 2)]);
+    stage.beat(&ConsumerGroupHeartbeatRequest {
+        subscribed_topic_regex: Some("x.*".into()),
+        ..join("m1", &[])
+    });
+    stage.written();
+    let found = vec![("x.*".to_owned(), Resolved { topics: Vec::new(), version: 5, timestamp: 7 })];
+    stage.step(|group, cluster, _| Ok::<_, ()>(group.resolved(found.clone(), cluster))).unwrap();
+    assert_eq!(stage.written(), "16+ 3+");
+}

@@ -64,7 +64,9 @@ impl Shard {
         {
             return Err(no(ErrorCode::InconsistentGroupProtocol));
         }
-        if group.member_count() >= config.max_size && !group.has_member(&member) {
+        let is_known_instance =
+            request.group_instance_id.as_deref().is_some_and(|it| group.holder(it).is_some());
+        if group.member_count() >= config.max_size && !group.has_member(&member) && !is_known_instance {
             return Err(no(ErrorCode::GroupMaxSizeReached));
         }
         if is_new && request.group_instance_id.is_none() && client.api_version >= MEMBER_ID_REQUIRED_FROM {

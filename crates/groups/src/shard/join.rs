@@ -115,7 +115,10 @@ impl ShardContext {
     }
 
     fn join(&mut self, group: &mut Classic, join: Join<'_>) {
-        if !self.has_capacity(group, &join.member_id) {
+        // A static member that returns takes its own place.
+        let instance = join.instance.as_deref().filter(|_| join.member_id.is_empty());
+        let holder = instance.and_then(|it| group.static_member(it));
+        if !self.has_capacity(group, holder.map_or(&*join.member_id, |it| &**it)) {
             if let Some((id, _)) = group.pending.get_key_value(&*join.member_id) {
                 let id = id.clone();
                 self.end_session(group, &id);

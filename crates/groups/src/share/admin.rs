@@ -87,6 +87,10 @@ impl ShareGroup {
     }
 
     fn with_state(&mut self, state: StatePartitions) -> Step {
+        self.own.first_counts.retain(|topic, count| {
+            let done = state.initialized.get(topic).map_or(0, |it| it.partitions.range(..*count).count());
+            done < *count as usize && (done > 0 || state.initializing.contains_key(topic))
+        });
         let mut step = StepBuilder::of(self);
         if state != step.group.own.state.clone().unwrap_or_default() {
             step.write(Change::Own(Some(state)));

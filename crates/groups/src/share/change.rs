@@ -51,6 +51,8 @@ pub struct Share {
     pub(super) state: Option<StatePartitions>,
     /// When initialization was last requested; 0 if that was before the group was loaded.
     pub(super) initializing_since_ms: i64,
+    /// Each topic's partition count when the group subscribed to it, until those partitions are initialized.
+    pub(super) first_counts: BTreeMap<Uuid, i32>,
 }
 
 impl GroupMetadata for ShareGroupMetadataValue {
@@ -154,6 +156,7 @@ impl Kind for Share {
 
     fn forget_unlogged(&mut self) {
         self.initializing_since_ms = 0;
+        self.first_counts.clear();
     }
 
     /// Share group records do not store assignment epochs.

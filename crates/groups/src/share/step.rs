@@ -118,7 +118,18 @@ impl StepBuilder<'_, Share> {
                 fresh.insert(topic.id, TopicState { name: name.to_owned(), partitions });
             }
         }
-        self.begin(wall_ms, &mut state, fresh, |_, _| -1)
+        for (topic, new) in fresh.iter().filter(|(topic, _)| !state.initialized.contains_key(*topic)) {
+            let count = new.partitions.last().map_or(0, |last| last + 1);
+            self.group.own.first_counts.entry(*topic).or_insert(count);
+        }
+        // Every record of an added partition was written after the group subscribed, so `share.auto.offset.reset` must not
+        // skip it (KAFKA-20742).
+        let counts = self.group.own.first_counts.clone();
+        let start = |topic, partition| match counts.get(&topic) {
+            Some(count) if partition < *count => -1,
+            _ => 0,
+        };
+        self.begin(wall_ms, &mut state, fresh, start)
     }
 
     /// Marks partitions as initializing.

@@ -161,3 +161,17 @@ fn share_group_offsets_are_altered_and_deleted() {
     let all: Vec<i16> = group.tombstones().iter().map(|it| i16::from(it.record("g").key[1])).collect();
     assert_eq!(all, [12, 15, 11]);
 }
+
+#[test]
+fn added_partition_starts_at_its_first_record() {
+    let mut world = World::new();
+    world.beat("m", 0);
+    drop(world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[]));
+    world.cluster = Cluster::of(&[("t", 4)]);
+    world.group.needs_metadata_refresh = true;
+    let (grown, _) = world.beat("m", 2);
+    assert_eq!(grown.errand.partitions, [(TOPIC, 2, 0), (TOPIC, 3, 0)]);
+    drop(world.group.initialized_by(&[(TOPIC, 3)], &[(TOPIC, 2)]));
+    let (retry, _) = world.beat("m", grown.response.member_epoch);
+    assert_eq!(retry.errand.partitions, [(TOPIC, 2, 0)]);
+}

@@ -45,7 +45,7 @@ impl StepBuilder<'_, Streams> {
         if request.instance_id.is_some() {
             member.instance_id.clone_from(&request.instance_id);
         }
-        if request.rack_id.is_some() {
+        if request.rack_id.is_some() || request.member_epoch == 0 {
             member.rack_id.clone_from(&request.rack_id);
         }
         if request.rebalance_timeout_ms != -1 {

@@ -55,7 +55,7 @@ impl Log {
         Ok(None)
     }
 
-    /// Returns the first record with the log's largest timestamp, or `None` if no record has one.
+    /// Returns the first record with the largest timestamp at or above the log start offset, or `None` if no record has one.
     pub fn max_timestamp(
         &mut self,
         decompressor: &mut Decompressor,
@@ -64,13 +64,24 @@ impl Log {
         for at in 0..self.segments.len() {
             self.check_times(at)?;
             let segment = &mut self.segments[at];
-            let (timestamp, _) = segment.max_timestamp(segment.files(&self.dir, &self.path))?;
+            let (mut timestamp, _) = segment.max_timestamp(segment.files(&self.dir, &self.path))?;
+            if segment.base < self.start
+                && timestamp >= 0
+                && self.find_record(at, timestamp, self.start, decompressor)?.is_none()
+            {
+                // The record with the segment's largest timestamp is deleted.
+                timestamp = -1;
+                self.search(at, 0, self.start, decompressor, |found| {
+                    timestamp = timestamp.max(found);
+                    false
+                })?;
+            }
             if timestamp >= 0 && latest.is_none_or(|(known, _)| timestamp > known) {
                 latest = Some((timestamp, at));
             }
         }
         let Some((timestamp, at)) = latest else { return Ok(None) };
-        self.find_record(at, timestamp, Offset::MIN, decompressor)
+        self.find_record(at, timestamp, self.start, decompressor)
     }
 
     /// Fails unless the largest timestamp of the segment at index `at` can be trusted.
@@ -90,6 +101,18 @@ impl Log {
         timestamp: TimestampMs,
         from: Offset,
         decompressor: &mut Decompressor,
+    ) -> Result<Option<TimestampOffset>, Error> {
+        self.search(at, timestamp, from, decompressor, |_| true)
+    }
+
+    /// Like [`Log::find_record`], for the first such record whose timestamp `accept` takes.
+    fn search(
+        &self,
+        at: usize,
+        timestamp: TimestampMs,
+        from: Offset,
+        decompressor: &mut Decompressor,
+        mut accept: impl FnMut(TimestampMs) -> bool,
     ) -> Result<Option<TimestampOffset>, Error> {
         let (segment, bounds) = (&self.segments[at], self.bounds(at));
         let files = segment.files(&self.dir, &self.path);
@@ -111,7 +134,8 @@ impl Log {
             if !is_wanted(entry.max_timestamp(), entry.last_offset()) {
                 continue;
             }
-            let found = entry.find_record(decompressor, HELD_BYTES, is_wanted).map_err(|error| {
+            let is_accepted = |at, offset| is_wanted(at, offset) && accept(at);
+            let found = entry.find_record(decompressor, HELD_BYTES, is_accepted).map_err(|error| {
                 Error::corrupt(&files.path_of(FileKind::Log), position.into(), error.to_string())
             })?;
             if let Some((timestamp, offset)) = found {

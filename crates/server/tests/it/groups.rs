@@ -47,7 +47,8 @@ fn group(bootstrap: &str, words: &[&str]) -> Result<Value> {
 
 /// Sends a request to a node's operations port and returns the JSON response.
 fn api(cluster: &Cluster, id: i32, request: &str) -> Result<Value> {
-    let response = http(&ops_address(cluster, id)?, request, "X-Ottla-Console: 1")?;
+    let token = std::fs::read_to_string(cluster.node(id).data().join("console.token"))?;
+    let response = http(&ops_address(cluster, id)?, request, &format!("X-Ottla-Console: {}", token.trim()))?;
     let body = response.split_once("\r\n\r\n").context("a body")?.1;
     serde_json::from_str(body).with_context(|| response.clone())
 }

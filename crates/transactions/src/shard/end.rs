@@ -127,6 +127,8 @@ fn decide_v2(entry: &TxnEntry, request: &EndTxnRequest) -> EndTxnDecision {
             Rejected(ErrorCode::ConcurrentTransactions)
         }
         (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_retry => Done,
+        // The coordinator aborted it after its timeout. Kafka Streams recovers from this error only (KAFKA-20785).
+        (State::CompleteAbort, true) if is_retry => Rejected(ErrorCode::ProducerFenced),
         // Aborting with no open transaction is allowed, because the client cannot know whether one has
         // started.
         (State::Empty | State::CompleteCommit | State::CompleteAbort, false) if !is_retry => Ends,

@@ -287,7 +287,7 @@ async fn requests_get_load_in_progress_until_the_log_is_loaded() {
     };
     match fixture.submit_request(Request::SyncGroup(sync)) {
         GroupFuture::Ready(GroupResponse::Classic(Response::SyncGroup(body))) => {
-            assert_eq!(body.error_code, ErrorCode::CoordinatorLoadInProgress.code());
+            assert_eq!(body.error_code, ErrorCode::RebalanceInProgress.code(), "KAFKA-21468");
         }
         _ => panic!("the request completes immediately"),
     }

@@ -60,7 +60,7 @@ fn end_txn_retry_is_distinguished_from_the_next_transaction() {
         ("Empty", false, ProducerFenced, Fine),
         ("Empty", true, ProducerFenced, InvalidTxnState),
         ("CompleteAbort", false, Fine, Fine),
-        ("CompleteAbort", true, InvalidTxnState, InvalidTxnState),
+        ("CompleteAbort", true, ProducerFenced, InvalidTxnState),
         ("CompleteCommit", false, InvalidTxnState, Fine),
         ("CompleteCommit", true, Fine, InvalidTxnState),
     ] {
@@ -199,7 +199,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
     assert_eq!(stage.state("tx"), "PrepareAbort");
     let markers = stage.mark();
     assert_eq!((markers[0].commit, markers[0].epoch, &markers[0].partitions[..]), (false, 1, &[at(2)][..]));
-    assert_eq!(stage.end("tx", (100, 0), true, 2).0, InvalidTxnState, "its end is known, and is another one");
+    assert_eq!(stage.end("tx", (100, 0), true, 2).0, ProducerFenced, "its end is known, and is another one");
     assert_eq!(stage.add("tx", (100, 0), &[2], 2), ProducerFenced);
     // The clock runs on after another coordinator has taken over.
     stage.init("tx");
