@@ -63,7 +63,7 @@ fn main() -> Done {
 /// Returns the records per second of `threads` writers that each flush after every record (group commit).
 fn durable(threads: usize, time: Duration) -> Done<f64> {
     let directory = tempfile::tempdir()?;
-    let log = ottla_log::CommitLog::open(directory.path())?;
+    let log = ottla_log::CommitLogOptions::default().buffer_bytes(256 << 10).open(directory.path())?;
     let start = Instant::now();
     let write = || {
         let mut count = 0;

@@ -36,16 +36,20 @@ pub type Kind = (&'static str, fn(&Path) -> Done<Box<dyn Store>>);
 pub const ALL: [Kind; 8] = [
     ("plain file", |path| Plain::open(path, BUFFER)),
     ("plain file, a buffer of 64 KiB", |path| Plain::open(path, 64 << 10)),
-    ("ottla-log", |path| Ok(Box::new(ottla_log::CommitLog::open(path)?))),
-    ("ottla-log, append and iterator", |path| Ok(Box::new(Plainly(ottla_log::CommitLog::open(path)?)))),
-    ("ottla-log, append_all", |path| Ok(Box::new(InRows(ottla_log::CommitLog::open(path)?)))),
+    ("ottla-log", |path| Ok(Box::new(buffered(path)?))),
+    ("ottla-log, append and iterator", |path| Ok(Box::new(Plainly(buffered(path)?)))),
+    ("ottla-log, append_all", |path| Ok(Box::new(InRows(buffered(path)?)))),
     ("commitlog", |path| Segments::open(path)),
     ("fjall", |path| Fjall::open(path)),
     ("redb", |path| Redb::open(path)),
 ];
 
-/// Write buffer size, equal to the default of `ottla-log`.
+/// The size of every store's write buffer.
 const BUFFER: usize = 256 << 10;
+
+fn buffered(path: &Path) -> Result<ottla_log::CommitLog, ottla_log::CommitLogError> {
+    ottla_log::CommitLogOptions::default().buffer_bytes(BUFFER).open(path)
+}
 /// Read size, equal to that of `ottla-log`.
 const READ: usize = 256 << 10;
 const TIME_MS: i64 = 1_700_000_000_000;

@@ -7,13 +7,17 @@
 //! set, the horizon never changes.
 
 use crate::attributes::{Compression, TimestampType};
-use crate::batch::{Batch, HEADER_SIZE};
+use crate::batch::{Batch, BatchHeader, HEADER_SIZE};
 use crate::builder::{BatchBuilder, seal};
-use crate::compress::{Compressor, Decompressor};
-use crate::entry::{Entry, EntryError};
+use crate::compress::{Compressor, DecompressError, Decompressor, streaming};
+use crate::entry::{Entry, EntryError, visit_streaming};
 use crate::ids::TimestampMs;
-use crate::record::{Record, RecordIter};
+use crate::record::{Record, RecordIter, RecordStream};
+use crate::validate::MAX_COMPACTED_BYTES;
 use crate::varint;
+
+/// How much a streamed batch may grow when it is compressed again, beyond twice its size. Its producer may have used a higher level.
+const MAX_GROWTH_BYTES: usize = 32 << 20;
 
 /// The result of filtering a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +56,56 @@ struct Kept {
     timestamp: TimestampMs,
 }
 
+/// What the header of a rebuilt batch needs to know about the retained records.
+#[derive(Default)]
+struct Retained {
+    count: i32,
+    first_timestamp: TimestampMs,
+    max_timestamp: TimestampMs,
+    has_tombstone: bool,
+}
+
+impl Retained {
+    fn add(&mut self, record: &Record<'_>) {
+        if self.count == 0 {
+            (self.first_timestamp, self.max_timestamp) = (record.timestamp, record.timestamp);
+        }
+        self.count += 1;
+        self.max_timestamp = self.max_timestamp.max(record.timestamp);
+        self.has_tombstone |= record.value.is_none();
+    }
+
+    /// Returns the header of the rebuilt batch. If none needs to be built, appends what remains to `out` and returns the result.
+    fn header(
+        &self,
+        batch: &Batch<'_>,
+        horizon: DeleteHorizon,
+        out: &mut Vec<u8>,
+    ) -> Result<BatchHeader, FilterResult> {
+        if self.count == 0 {
+            return Err(FilterResult::Empty);
+        }
+        let sets_horizon = batch.delete_horizon().is_none() && (self.has_tombstone || horizon.always);
+        if self.count == batch.count && !sets_horizon {
+            out.extend_from_slice(batch.bytes());
+            return Err(FilterResult::Unchanged);
+        }
+        let mut header = *batch.header();
+        header.count = self.count;
+        header.base_timestamp = match batch.delete_horizon() {
+            Some(known) => known,
+            None if sets_horizon => horizon.at,
+            None => self.first_timestamp,
+        };
+        header.attributes =
+            header.attributes.with_delete_horizon(sets_horizon || batch.delete_horizon().is_some());
+        if batch.timestamp_type() == TimestampType::CreateTime {
+            header.max_timestamp = self.max_timestamp;
+        }
+        Ok(header)
+    }
+}
+
 impl RecordFilter {
     /// Creates a filter. Buffers are allocated on first use.
     pub fn new() -> RecordFilter {
@@ -65,61 +119,50 @@ impl RecordFilter {
 
     /// Appends `entry` to `out` with only the records for which `keep` returns true.
     ///
-    /// A magic 0 or 1 message that must be rebuilt becomes a magic 2 batch. `cap` limits the decompressed
-    /// size in bytes. The CRC is not checked. On error, `out` is unchanged.
+    /// A magic 0 or 1 message that must be rebuilt becomes a magic 2 batch. A batch that decompresses to more than `held`
+    /// bytes is streamed, as in [`Entry::visit_keys`]. The CRC is not checked. On error, `out` is unchanged.
     pub fn filter(
         &mut self,
         entry: &Entry<'_>,
-        cap: usize,
+        held: usize,
         horizon: DeleteHorizon,
         keep: impl FnMut(&Record<'_>) -> bool,
         out: &mut Vec<u8>,
     ) -> Result<FilterResult, EntryError> {
         match entry {
-            Entry::Batch(batch) => self.filter_batch(batch, cap, horizon, keep, out),
-            Entry::Legacy(_) => self.filter_legacy(entry, cap, keep, out),
+            Entry::Batch(batch) => self.filter_batch(batch, held, horizon, keep, out),
+            Entry::Legacy(_) => self.filter_legacy(entry, keep, out),
         }
     }
 
     fn filter_batch(
         &mut self,
         batch: &Batch<'_>,
-        cap: usize,
+        held: usize,
         horizon: DeleteHorizon,
         mut keep: impl FnMut(&Record<'_>) -> bool,
         out: &mut Vec<u8>,
     ) -> Result<FilterResult, EntryError> {
         let RecordFilter { decompressor, compressor, kept, body: filtered } = self;
-        let body = decompressor.body(batch, cap)?;
+        let body = match decompressor.body(batch, held) {
+            Err(DecompressError::TooLarge { .. }) => return filter_streaming(batch, horizon, &mut keep, out),
+            body => body?,
+        };
         kept.clear();
-        let (mut at, mut has_tombstone) = (0, false);
+        let (mut at, mut retained) = (0, Retained::default());
         for record in RecordIter::new(batch.header(), body) {
             let record = record?;
             let start = at;
             at += record.size_in_bytes;
             if keep(&record) {
-                has_tombstone |= record.value.is_none();
+                retained.add(&record);
                 kept.push(Kept { start, end: at, timestamp: record.timestamp });
             }
         }
-        let Some(first) = kept.first() else { return Ok(FilterResult::Empty) };
-        let sets_horizon = batch.delete_horizon().is_none() && (has_tombstone || horizon.always);
-        if kept.len() == batch.count as usize && !sets_horizon {
-            out.extend_from_slice(batch.bytes());
-            return Ok(FilterResult::Unchanged);
-        }
-        let mut header = *batch.header();
-        header.count = kept.len() as i32;
-        header.base_timestamp = match batch.delete_horizon() {
-            Some(known) => known,
-            None if sets_horizon => horizon.at,
-            None => first.timestamp,
+        let mut header = match retained.header(batch, horizon, out) {
+            Ok(header) => header,
+            Err(result) => return Ok(result),
         };
-        header.attributes =
-            header.attributes.with_delete_horizon(sets_horizon || batch.delete_horizon().is_some());
-        if batch.timestamp_type() == TimestampType::CreateTime {
-            header.max_timestamp = kept.iter().map(|record| record.timestamp).max().unwrap_or(-1);
-        }
         let copy = |to: &mut Vec<u8>| {
             for record in kept.iter() {
                 let delta = record.timestamp.wrapping_sub(header.base_timestamp);
@@ -143,12 +186,11 @@ impl RecordFilter {
     fn filter_legacy(
         &mut self,
         entry: &Entry<'_>,
-        cap: usize,
         mut keep: impl FnMut(&Record<'_>) -> bool,
         out: &mut Vec<u8>,
     ) -> Result<FilterResult, EntryError> {
         let (mut builder, mut all) = (None, true);
-        for record in entry.records(&mut self.decompressor, cap)? {
+        for record in entry.records(&mut self.decompressor, MAX_COMPACTED_BYTES)? {
             let record = record?;
             if !keep(&record) {
                 all = false;
@@ -185,6 +227,48 @@ impl RecordFilter {
     }
 }
 
+/// Filters a batch in two passes over its stream: the first decides, and the second copies.
+#[cold]
+fn filter_streaming(
+    batch: &Batch<'_>,
+    horizon: DeleteHorizon,
+    keep: &mut dyn FnMut(&Record<'_>) -> bool,
+    out: &mut Vec<u8>,
+) -> Result<FilterResult, EntryError> {
+    // One bit for each record.
+    let (mut bits, mut count, mut retained) = (Vec::<u8>::new(), 0, Retained::default());
+    visit_streaming(batch, &mut |record| {
+        bits.resize(count / 8 + 1, 0);
+        if keep(record) {
+            bits[count / 8] |= 1 << (count % 8);
+            retained.add(record);
+        }
+        count += 1;
+        true
+    })?;
+    let mut header = match retained.header(batch, horizon, out) {
+        Ok(header) => header,
+        Err(result) => return Ok(result),
+    };
+    let codec = header.compression().expect("RECORDS-19: decompression rejects unknown codecs");
+    let base_timestamp = header.base_timestamp;
+    let retime = |delta: i64| match batch.timestamp_type() {
+        TimestampType::CreateTime => batch.base_timestamp.wrapping_add(delta).wrapping_sub(base_timestamp),
+        TimestampType::LogAppendTime => batch.max_timestamp.wrapping_sub(base_timestamp),
+    };
+    let kept = (0..count).map(|index| bits[index / 8] & (1 << (index % 8)) != 0);
+    let mut records = RecordStream::new(batch, codec, true).select(kept, retime);
+    let (start, cap) = (out.len(), 2 * batch.bytes().len() + MAX_GROWTH_BYTES);
+    out.resize(start + HEADER_SIZE, 0);
+    // The first pass has read the same bytes, so only the limit can make this fail.
+    if streaming::recompress(codec, None, &mut records, out, cap).is_err() {
+        out.truncate(start);
+        return Err(DecompressError::TooLarge { cap }.into());
+    }
+    seal(&mut header, &mut out[start..]);
+    Ok(FilterResult::Rebuilt)
+}
+
 /// Appends a valid record with a different timestamp delta.
 fn copy_record(record: &[u8], timestamp_delta: i64, out: &mut Vec<u8>) {
     const VALID: &str = "RECORDS-20: a record is checked before it is copied";
@@ -202,33 +286,6 @@ fn copy_record(record: &[u8], timestamp_delta: i64, out: &mut Vec<u8>) {
     out.push(attributes);
     varint::write_i64(out, timestamp_delta);
     out.extend_from_slice(&record[at..]);
-}
-
-/// The former name of [`RecordFilter`].
-#[deprecated(note = "renamed to `RecordFilter`")]
-pub type Sieve = RecordFilter;
-
-/// The former name of [`DeleteHorizon`].
-#[deprecated(note = "renamed to `DeleteHorizon`")]
-pub type Horizon = DeleteHorizon;
-
-/// The former name of [`FilterResult`].
-#[deprecated(note = "renamed to `FilterResult`")]
-pub use self::FilterResult as Sifted;
-
-impl RecordFilter {
-    /// The former name of [`RecordFilter::filter`].
-    #[deprecated(note = "renamed to `filter`")]
-    pub fn sift(
-        &mut self,
-        entry: &Entry<'_>,
-        cap: usize,
-        horizon: DeleteHorizon,
-        keep: impl FnMut(&Record<'_>) -> bool,
-        out: &mut Vec<u8>,
-    ) -> Result<FilterResult, EntryError> {
-        self.filter(entry, cap, horizon, keep, out)
-    }
 }
 
 #[cfg(test)]

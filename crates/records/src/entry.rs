@@ -5,6 +5,7 @@ use crate::compress::{DecompressError, Decompressor};
 use crate::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 use crate::legacy::{LegacyError, LegacyMessage, LegacyMessages};
 use crate::record::{Record, RecordError, RecordIter, RecordStream, StreamError};
+use crate::validate::MAX_COMPACTED_BYTES;
 use crate::{Compression, TimestampType};
 
 /// A magic 2 batch, or a magic 0 or 1 message (possibly a compressed wrapper). [`Entry::parse`] checks only
@@ -185,18 +186,71 @@ impl Entry<'_> {
     }
 }
 
+impl Entry<'_> {
+    /// Calls `visit` for each record until it returns false, and returns whether it never did. This is how compaction reads.
+    ///
+    /// A magic 2 batch that decompresses to more than `held` bytes is streamed. Its records then have no headers, and a value that
+    /// is not null is empty.
+    #[inline]
+    pub fn visit_keys(
+        &self,
+        decompressor: &mut Decompressor,
+        held: usize,
+        mut visit: impl FnMut(&Record<'_>) -> bool,
+    ) -> Result<bool, EntryError> {
+        let cap = if self.as_batch().is_some() { held } else { MAX_COMPACTED_BYTES };
+        match (self.records(decompressor, cap), self) {
+            (Err(EntryError::Decompress(DecompressError::TooLarge { .. })), Entry::Batch(batch)) => {
+                visit_streaming(batch, &mut visit)
+            }
+            (records, _) => {
+                for record in records? {
+                    if !visit(&record?) {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }
+        }
+    }
+}
+
+/// [`Entry::visit_keys`] for a batch that is streamed.
+#[cold]
+pub(crate) fn visit_streaming(
+    batch: &Batch<'_>,
+    visit: &mut dyn FnMut(&Record<'_>) -> bool,
+) -> Result<bool, EntryError> {
+    let codec = batch.compression();
+    let codec = codec.ok_or(DecompressError::UnknownCodec { id: batch.attributes.compression_id() })?;
+    let (mut stream, mut key) = (RecordStream::new(batch, codec, true), Vec::new());
+    for _ in 0..batch.count {
+        if !visit(&stream.abridged(batch.header(), &mut key)?) {
+            return Ok(false);
+        }
+    }
+    stream.end()?;
+    Ok(true)
+}
+
+impl From<StreamError> for EntryError {
+    fn from(error: StreamError) -> EntryError {
+        match error {
+            StreamError::Record(error) => error.into(),
+            StreamError::Body(error) => error.into(),
+        }
+    }
+}
+
 fn find_streaming(
     batch: &Batch<'_>,
     mut wanted: impl FnMut(TimestampMs, Offset) -> bool,
 ) -> Result<Option<(TimestampMs, Offset)>, EntryError> {
     let codec = batch.compression();
     let codec = codec.ok_or(DecompressError::UnknownCodec { id: batch.attributes.compression_id() })?;
-    let mut stream = RecordStream::new(batch, codec, usize::MAX);
+    let mut stream = RecordStream::new(batch, codec, false);
     for _ in 0..batch.count {
-        let record = stream.skim().map_err(|stream_error| match stream_error {
-            StreamError::Record(error) => EntryError::Record(error),
-            StreamError::Body(error) => EntryError::Decompress(error),
-        })?;
+        let record = stream.skim()?;
         let timestamp = match batch.timestamp_type() {
             TimestampType::CreateTime => batch.base_timestamp.wrapping_add(record.timestamp_delta),
             TimestampType::LogAppendTime => batch.max_timestamp,

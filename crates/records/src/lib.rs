@@ -22,8 +22,6 @@ pub use attributes::{Attributes, Compression, TimestampType};
 pub use batch::{Batch, BatchError, BatchHeader, BatchIter, BatchIterError, HEADER_SIZE, LeaderFields};
 pub use builder::{BatchBuilder, NewRecord};
 pub use compact::{FilterResult, RecordFilter};
-#[allow(deprecated)]
-pub use compact::{Sieve, Sifted};
 pub use compress::{Compressor, DecompressError, Decompressor};
 pub use control::ControlRecord;
 pub use coordinator::Moment;

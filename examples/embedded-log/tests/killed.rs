@@ -12,8 +12,8 @@ use ottla_records::NewRecord;
 const RECORDS: i64 = 100_000;
 /// The timestamp of record 0. Records are one millisecond apart.
 const FIRST_TIMESTAMP_MS: i64 = 1_700_000_000_000;
-/// Flushes the child has to report before it is killed.
-const FLUSHES_BEFORE_KILL: usize = 40;
+/// Reports that the child has to make before it is killed.
+const REPORTS_BEFORE_KILL: usize = 40;
 const KILLS: usize = 3;
 /// If set, this test process acts as the writer, in the given directory.
 const WRITER: &str = "EMBEDDED_LOG_WRITER";
@@ -46,7 +46,7 @@ fn check(log: &CommitLog) -> Result<i64> {
 }
 
 #[test]
-fn nothing_that_was_flushed_is_lost() -> Result<()> {
+fn nothing_that_was_appended_is_lost() -> Result<()> {
     if let Some(dir) = std::env::var_os(WRITER) {
         return write_until_killed(Path::new(&dir));
     }
@@ -73,14 +73,14 @@ fn nothing_that_was_flushed_is_lost() -> Result<()> {
         promised = kill_a_writer(dir, promised)?;
         let log = open(dir)?;
         let read = check(&log)?;
-        ensure!(read >= promised, "{promised} records were flushed, {read} are left");
+        ensure!(read >= promised, "{promised} records were appended, {read} are left");
         promised = read;
         log.close()?;
     }
     Ok(())
 }
 
-/// Starts this program as a writer, kills it while it writes, and returns what it has reported as flushed.
+/// Starts this program as a writer, kills it while it writes, and returns what it has reported as appended.
 fn kill_a_writer(dir: &Path, before: i64) -> Result<i64> {
     let program = std::env::current_exe().context("finding this program")?;
     let mut child = Command::new(program)
@@ -90,26 +90,26 @@ fn kill_a_writer(dir: &Path, before: i64) -> Result<i64> {
         .context("starting the writer")?;
     let lines = BufReader::new(child.stdout.take().context("the writer's output")?).lines();
     let mut promised = before;
-    let mut flushes = 0;
+    let mut reports = 0;
     for line in lines {
         let line = line?;
         // Skip the test harness's own output.
-        let Some((_, end)) = line.split_once("flushed: ") else { continue };
+        let Some((_, end)) = line.split_once("appended: ") else { continue };
         promised = end.parse().context("parsing the writer's output")?;
-        flushes += 1;
-        if flushes == FLUSHES_BEFORE_KILL {
+        reports += 1;
+        if reports == REPORTS_BEFORE_KILL {
             // SIGKILL. Output that is still in the pipe counts too.
             child.kill().context("killing the writer")?;
         }
     }
     let status = child.wait()?;
-    if flushes < FLUSHES_BEFORE_KILL {
+    if reports < REPORTS_BEFORE_KILL {
         bail!("the writer ended by itself: {status}");
     }
     Ok(promised)
 }
 
-/// Appends and flushes in a loop, printing the number of durable records after each flush.
+/// Appends in a loop without a flush, and prints the number of records now and then.
 fn write_until_killed(dir: &Path) -> Result<()> {
     let log = open(dir)?;
     let mut out = std::io::stdout();
@@ -117,7 +117,7 @@ fn write_until_killed(dir: &Path) -> Result<()> {
         for _ in 0..700 {
             append(&log)?;
         }
-        writeln!(out, "flushed: {}", log.flush()?)?;
+        writeln!(out, "appended: {}", log.end()?)?;
         out.flush()?;
     }
 }

@@ -135,6 +135,16 @@ impl Accumulator {
         offset
     }
 
+    /// Adds the first of `records`, as long as the open batch stays below `bytes`.
+    pub(super) fn push_within(&mut self, records: &[NewRecord<'_>], bytes: usize) {
+        for record in records {
+            if self.batch.size() + max_encoded_size(record) >= bytes {
+                break;
+            }
+            self.push(record);
+        }
+    }
+
     /// Whether the record would fit in a new batch, and the open batch is non-empty and can be closed.
     pub(super) fn fits_next_batch(&self, record: &NewRecord<'_>) -> bool {
         HEADER_SIZE + max_encoded_size(record) < self.limit && self.batch.count() > 0
@@ -162,7 +172,7 @@ impl Accumulator {
         copy(&self.batch)
     }
 
-    /// Rolls back the last record, which must have been the only one in its batch.
+    /// Rolls back the last batch, which must have begun at `offset`.
     pub(super) fn roll_back(&mut self, offset: Offset) {
         (self.first, self.end) = (offset, offset);
         self.batch = batch_at(offset, self.codec);

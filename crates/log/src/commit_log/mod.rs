@@ -88,8 +88,8 @@ impl CommitLog {
 
     /// Appends a record with this value and the current time, and returns its offset.
     ///
-    /// Readers see the record immediately. It is durable after the next [`CommitLog::flush`]; until then it
-    /// may exist only in this process's memory ([`CommitLogOptions::buffer_bytes`]).
+    /// Readers see the record immediately. It survives a crash of this process, unless [`CommitLogOptions::buffer_bytes`]
+    /// is set, and a power loss after the next [`CommitLog::flush`].
     ///
     /// On Linux the timestamp comes from the coarse clock, 1 to 10 ms behind `SystemTime::now`. Use
     /// [`CommitLog::append_record`] to set an exact one.
@@ -110,7 +110,7 @@ impl CommitLog {
     #[inline]
     pub fn append_record(&self, record: &NewRecord<'_>) -> Result<Offset, CommitLogError> {
         let mut accumulator = self.shared.accumulator.lock();
-        let offset = self.shared.append(&mut accumulator, record, false)?;
+        let offset = self.shared.append(&mut accumulator, record, &[], false)?;
         accumulator.notify_readers(&self.shared.appended_signal);
         Ok(offset)
     }
@@ -128,11 +128,14 @@ impl CommitLog {
         // Drain the iterator before locking: it is the caller's code, and may be slow or use the log.
         let records: Vec<NewRecord<'a>> = records.into_iter().collect();
         let (mut accumulator, mut first) = (self.shared.accumulator.lock(), None);
-        let appended = records.iter().try_for_each(|record| {
-            let offset = self.shared.append(&mut accumulator, record, first.is_some())?;
-            first.get_or_insert(offset);
-            Ok(())
-        });
+        let (mut rest, mut appended) = (&records[..], Ok(()));
+        while let ([record, following @ ..], Ok(())) = (rest, &appended) {
+            appended =
+                self.shared.append(&mut accumulator, record, following, first.is_some()).map(|offset| {
+                    first.get_or_insert(offset);
+                    rest = &rest[(accumulator.end() - offset) as usize..];
+                });
+        }
         accumulator.notify_readers(&self.shared.appended_signal);
         appended.map(|()| first.unwrap_or(accumulator.end())..accumulator.end())
     }

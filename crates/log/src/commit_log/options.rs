@@ -24,7 +24,7 @@ pub struct CommitLogOptions {
 }
 
 impl Default for CommitLogOptions {
-    /// Segments of 1 GiB, unlimited retention, a 256 KiB write buffer and no compression.
+    /// Segments of 1 GiB, unlimited retention, no write buffer and no compression.
     fn default() -> CommitLogOptions {
         let config = LogConfig {
             retention_ms: -1,
@@ -32,7 +32,7 @@ impl Default for CommitLogOptions {
             file_delete_delay_ms: 0,
             ..LogConfig::default()
         };
-        CommitLogOptions { config, buffer_bytes: 256 << 10, compression: Compression::None }
+        CommitLogOptions { config, buffer_bytes: 0, compression: Compression::None }
     }
 }
 
@@ -62,16 +62,17 @@ impl CommitLogOptions {
 
     /// Sets the size of the write buffer, capped at 16 MiB and at half a segment.
     ///
-    /// Full buffers are written in the background while appends continue; about 2 MB can queue up for a slow
-    /// disk. With 0, every append writes to the file, so records survive a process crash (but not a power
-    /// loss) without a flush.
+    /// With the default of 0, every append writes to the file, so its records survive a crash of the process (but not a power
+    /// loss) without a flush. A buffer, such as 256 KiB, makes small appends many times faster, but a crash of the process
+    /// loses those since the last flush. Full buffers are written in the background while appends continue; about 2 MB can
+    /// queue up for a slow disk.
     #[must_use]
     pub fn buffer_bytes(mut self, bytes: usize) -> CommitLogOptions {
         self.buffer_bytes = bytes.min(16 << 20);
         self
     }
 
-    /// Sets the compression codec. Each write buffer is compressed as one batch.
+    /// Sets the compression codec. Each write buffer is compressed as one batch; without a buffer, each call's records are.
     #[must_use]
     pub fn compression(mut self, codec: Compression) -> CommitLogOptions {
         self.compression = codec;

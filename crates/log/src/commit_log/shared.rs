@@ -84,17 +84,18 @@ impl Shared {
     }
 
     /// Appends a record; on error it was not appended. With `contiguous`, no other append can come between it and
-    /// the caller's previous record.
+    /// the caller's previous record. A record that is written at once takes some of the `following` ones with it.
     #[inline(always)]
     pub(super) fn append(
         self: &Arc<Self>,
         accumulator: &mut Locked<'_>,
         record: &NewRecord<'_>,
+        following: &[NewRecord<'_>],
         contiguous: bool,
     ) -> Result<Offset, CommitLogError> {
         match accumulator.try_push(record) {
             Some(offset) => Ok(offset),
-            None => self.append_slow(accumulator, record, contiguous),
+            None => self.append_slow(accumulator, record, following, contiguous),
         }
     }
 
@@ -103,6 +104,7 @@ impl Shared {
         self: &Arc<Self>,
         accumulator: &mut Locked<'_>,
         record: &NewRecord<'_>,
+        following: &[NewRecord<'_>],
         contiguous: bool,
     ) -> Result<Offset, CommitLogError> {
         let (size, max) = (max_encoded_size(record), self.segment_bytes);
@@ -124,7 +126,7 @@ impl Shared {
                 let mut writer = self.wait_unlocked(accumulator, contiguous, || self.writer.lock());
                 if !accumulator.is_reserved() {
                     let writer = writer.as_mut().ok_or(CommitLogError::Closed)?;
-                    return self.append_through(writer, accumulator, record);
+                    return self.append_through(writer, accumulator, record, following);
                 }
             } else if self.queue.lock().has_space() {
                 self.rotate(accumulator);
@@ -176,14 +178,17 @@ impl Shared {
         writer: &mut Writer,
         accumulator: &mut Accumulator,
         record: &NewRecord<'_>,
+        following: &[NewRecord<'_>],
     ) -> Result<Offset, CommitLogError> {
+        const BATCH_BYTES: usize = 256 << 10;
         self.write_exclusive(writer, accumulator)?;
         let offset = accumulator.push(record);
         if !accumulator.is_due() {
             return Ok(offset);
         }
+        accumulator.push_within(following, BATCH_BYTES.min(self.segment_bytes / 2));
         self.write_exclusive(writer, accumulator).map(|()| offset).inspect_err(|_| {
-            // The failed batch holds only this record, so roll it back and return the error.
+            // The failed batch holds only this call's records, so roll it back and return the error.
             writer.discard_failed();
             accumulator.roll_back(offset);
             self.queue.lock().has_failed_write = false;

@@ -24,7 +24,7 @@ fn values(log: &CommitLog, from: Offset) -> Vec<String> {
 fn records_round_trip_in_every_codec() {
     for codec in Compression::ALL {
         let temp_dir = tempdir().unwrap();
-        let options = CommitLogOptions::default().compression(codec);
+        let options = buffered().compression(codec);
         let log = options.open(temp_dir.path().join("deep/down")).unwrap();
         let headers = [Header { key: b"a", value: None }, Header { key: b"a", value: Some(b"1") }];
         let record = NewRecord { timestamp: 5, key: Some(b"k"), value: None, headers: &headers };
@@ -49,7 +49,7 @@ fn random_operations_read_back_all_records() {
     for seed in 0..8 {
         let mut random = Random::new(seed);
         let temp_dir = tempdir().unwrap();
-        let options = CommitLogOptions::default()
+        let options = buffered()
             .segment_bytes(2000 + random.below(3000) as u32)
             .buffer_bytes(random.below(1500) as usize);
         let mut log = options.open(temp_dir.path()).unwrap();
@@ -80,7 +80,7 @@ fn random_operations_read_back_all_records() {
 #[test]
 fn flushed_records_survive_a_crash() {
     let temp_dir = tempdir().unwrap();
-    let options = CommitLogOptions::default().segment_bytes(4000);
+    let options = buffered().segment_bytes(4000);
     let log = options.open(temp_dir.path().join("log")).unwrap();
     for n in 0..500 {
         log.append(format!("record {n}")).unwrap();
@@ -105,7 +105,7 @@ fn flushed_records_survive_a_crash() {
 #[test]
 fn a_tail_gets_everything_from_writers_that_share_their_flushes() {
     let temp_dir = tempdir().unwrap();
-    let log = CommitLog::open(temp_dir.path()).unwrap();
+    let log = buffered().open(temp_dir.path()).unwrap();
     let mut tail = log.tail(0);
     assert!(tail.next_within(Duration::from_millis(5)).unwrap().is_none());
     std::thread::scope(|scope| {
@@ -137,7 +137,7 @@ fn a_tail_gets_everything_from_writers_that_share_their_flushes() {
 #[test]
 fn segments_are_deleted_by_size_and_on_request() {
     let temp_dir = tempdir().unwrap();
-    let options = CommitLogOptions::default().segment_bytes(10_000).retain_bytes(30_000).buffer_bytes(0);
+    let options = buffered().segment_bytes(10_000).retain_bytes(30_000).buffer_bytes(0);
     let log = options.open(temp_dir.path()).unwrap();
     for _ in 0..1000 {
         log.append([7; 100]).unwrap();
@@ -154,16 +154,16 @@ fn segments_are_deleted_by_size_and_on_request() {
 #[test]
 fn invalid_operations_fail_with_clear_errors() {
     let temp_dir = tempdir().unwrap();
-    let log = CommitLogOptions::default().segment_bytes(1000).open(temp_dir.path()).unwrap();
+    let log = buffered().segment_bytes(1000).open(temp_dir.path()).unwrap();
     let error = log.append([0; 1000]).unwrap_err().to_string();
     assert!(error.starts_with("a record of 10") && error.ends_with("raise segment_bytes"), "{error}");
-    let error = CommitLog::open(temp_dir.path()).unwrap_err().to_string();
+    let error = buffered().open(temp_dir.path()).unwrap_err().to_string();
     assert!(error.contains("a process using this directory is running"), "{error}");
     assert_eq!(log.append("it goes on").unwrap(), 0);
 
     let node = tempdir().unwrap();
     std::fs::write(node.path().join("meta.properties"), "version=1\nnode.id=1\ncluster.id=x\n").unwrap();
-    let error = CommitLog::open(node.path()).unwrap_err().to_string();
+    let error = buffered().open(node.path()).unwrap_err().to_string();
     assert!(error.contains("a Kafka node") && error.ends_with("a directory of its own"), "{error}");
 }
 
@@ -173,22 +173,22 @@ fn directory_with_other_files_is_rejected_unchanged() {
         let temp_dir = tempdir().unwrap();
         std::fs::create_dir_all(temp_dir.path().join(directory)).unwrap();
         std::fs::write(temp_dir.path().join(file), "mine").unwrap();
-        let error = CommitLog::open(temp_dir.path()).unwrap_err();
+        let error = buffered().open(temp_dir.path()).unwrap_err();
         assert!(matches!(error, CommitLogError::NotItsOwn { .. }), "{error}");
         assert_eq!(std::fs::read_dir(temp_dir.path()).unwrap().count(), 1);
     }
     let volume = tempdir().unwrap();
     std::fs::create_dir(volume.path().join("lost+found")).unwrap();
     std::fs::write(volume.path().join(".keep"), "").unwrap();
-    CommitLog::open(volume.path()).unwrap().close().unwrap();
+    buffered().open(volume.path()).unwrap().close().unwrap();
     std::fs::write(volume.path().join("notes.txt"), "beside a log").unwrap();
-    CommitLog::open(volume.path()).unwrap();
+    buffered().open(volume.path()).unwrap();
 }
 
 #[test]
 fn append_all_iterator_may_use_the_log() {
     let temp_dir = tempdir().unwrap();
-    let log = CommitLog::open(temp_dir.path()).unwrap();
+    let log = buffered().open(temp_dir.path()).unwrap();
     let records = (0..3).map(|_| {
         assert!(!log.shared.accumulator.is_locked());
         NewRecord::new(log.end().unwrap(), None, None)
@@ -201,8 +201,7 @@ fn append_all_iterator_may_use_the_log() {
 fn disabled_codec_is_rejected_before_any_write() {
     let temp_dir = tempdir().unwrap();
     let path = temp_dir.path().join("log");
-    let error =
-        CommitLogOptions::default().compression(Compression::Zstd).open(&path).unwrap_err().to_string();
+    let error = buffered().compression(Compression::Zstd).open(&path).unwrap_err().to_string();
     assert!(error.starts_with("this program was built without zstd"), "{error}");
     assert!(!path.exists());
 }
@@ -213,7 +212,7 @@ fn preallocation_is_invisible_and_bounded_by_the_segment() {
 
     const SEGMENT_BYTES: u32 = 16 << 20;
     let temp_dir = tempdir().unwrap();
-    let options = CommitLogOptions::default().segment_bytes(SEGMENT_BYTES);
+    let options = buffered().segment_bytes(SEGMENT_BYTES);
     let log = options.open(temp_dir.path()).unwrap();
     for _ in 0..2_600 {
         log.append([7; 10_000]).unwrap();
@@ -226,4 +225,23 @@ fn preallocation_is_invisible_and_bounded_by_the_segment() {
         let most = (file.len() + file.len() / 4).min(SEGMENT_BYTES.into());
         assert!(file.blocks() * 512 <= most + (1 << 20), "{} blocks for {} bytes", file.blocks(), file.len());
     }
+}
+
+#[test]
+fn append_all_without_a_buffer_writes_few_batches_before_it_returns() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let log = CommitLog::open(temp_dir.path()).unwrap();
+    let value = [7; 100];
+    assert_eq!(log.append_all((0..5_000).map(|_| NewRecord::new(0, None, Some(&value)))).unwrap(), 0..5_000);
+    let written = log.shared.with_writer(|writer| Ok((writer.log.log_end(), writer.log.size()))).unwrap();
+    assert!(written.0 == 5_000 && written.1 < 5_000 * 112, "{written:?}");
+    assert_eq!(
+        log.read(0).map(|record| record.unwrap().offset).collect::<Vec<_>>(),
+        Vec::from_iter(0..5_000)
+    );
+}
+
+/// Options with a write buffer, which has the most states to test.
+fn buffered() -> CommitLogOptions {
+    CommitLogOptions::default().buffer_bytes(256 << 10)
 }

@@ -369,6 +369,23 @@ fn index_entry_is_added_after_index_interval_bytes() {
 }
 
 #[test]
+fn largest_timestamp_ignores_deleted_records() {
+    let (_bench, mut log) = empty_log(LogConfig::default());
+    let mut builder = ottla_records::BatchBuilder::new(0);
+    for delta in [900, 500, 100] {
+        builder.append(&ottla_records::NewRecord::new(NOW + delta, None, Some(b"v")));
+    }
+    append(&mut log, &builder.build()).unwrap();
+    append(&mut log, &batch(2, NOW + 200)).unwrap();
+    log.set_high_watermark(5);
+    for (start, expected) in [(1, Some((1, 500))), (2, Some((4, 201))), (5, None)] {
+        log.delete_records_before(start).unwrap();
+        let found = log.max_timestamp(&mut Decompressor::new()).unwrap();
+        assert_eq!(found.map(|it| (it.offset, it.timestamp - NOW)), expected, "from {start}");
+    }
+}
+
+#[test]
 fn offsets_are_found_by_time() {
     let size = batch(5, NOW).len() as u32;
     let (_bench, mut log) =

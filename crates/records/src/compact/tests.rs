@@ -163,3 +163,35 @@ fn damaged_records_are_rejected_and_leave_nothing() {
     RecordFilter::new().filter(&entry, 1 << 20, HORIZON, |_| true, &mut out).unwrap_err();
     assert_eq!(out, [1]);
 }
+
+#[test]
+fn a_streamed_batch_is_filtered_like_one_in_memory() {
+    let long = "v".repeat(300_000);
+    let values =
+        [Some("a"), Some(&*long), None, Some(""), Some(&*long), Some("f"), None, Some("h"), Some("i")];
+    for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        if !codec.is_built_in() {
+            continue;
+        }
+        let bytes = batch(codec, &values);
+        for wanted in [0, 0b1_1111_1111, 0b1_0011_1010, 0b0_0100_0101, 0b1] {
+            let [held, streamed] = [1 << 20, 1_000].map(|held| {
+                let (mut out, mut seen) = (Vec::new(), Vec::new());
+                let keep = |record: &Record<'_>| {
+                    let fields = (record.offset, record.timestamp, record.sequence, record.size_in_bytes);
+                    seen.push((fields, record.key.map(<[u8]>::to_vec), record.value.is_some()));
+                    wanted >> (record.offset - 100) & 1 == 1
+                };
+                let entry = Entry::parse(&bytes).unwrap();
+                let result = RecordFilter::new().filter(&entry, held, HORIZON, keep, &mut out).unwrap();
+                let rebuilt = Batch::parse(&out).ok().map(|batch| {
+                    batch.verify().unwrap();
+                    let body = Decompressor::new().body(&batch, 1 << 20).unwrap().to_vec();
+                    (batch.attributes, batch.count, batch.base_timestamp, batch.max_timestamp, body)
+                });
+                (result, seen, rebuilt)
+            });
+            assert!(held == streamed, "{codec:?}, records {wanted:b}");
+        }
+    }
+}

@@ -26,6 +26,8 @@ use crate::{Compression, TimestampType};
 /// The largest decompressed size of a batch that can be compacted, so a compacted topic rejects larger ones. It exceeds anything
 /// that a batch of the default size can expand to with gzip, LZ4 or Snappy.
 pub const MAX_COMPACTED_BYTES: usize = 1 << 30;
+/// The largest key that can be compacted in a batch that is too large to decompress into memory.
+pub const MAX_COMPACTED_KEY_BYTES: usize = 16 << 20;
 
 /// The topic settings that validation applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -268,7 +270,7 @@ pub fn oversized_record(batch: &Batch<'_>, max: usize) -> Result<Option<usize>, 
     let Some(codec) = batch.compression().filter(|codec| *codec != Compression::None) else {
         return Ok(None);
     };
-    let mut stream = RecordStream::new(batch, codec, usize::MAX);
+    let mut stream = RecordStream::new(batch, codec, false);
     let found = (0..batch.count).find_map(|_| stream.skim_within(max).transpose());
     Ok(found.transpose()?)
 }
@@ -281,14 +283,9 @@ fn check_streaming(
     require_keys: bool,
     window: &Window,
 ) -> Result<TimestampMs, Rejected> {
-    let cap = if require_keys { MAX_COMPACTED_BYTES } else { usize::MAX };
-    let mut stream = RecordStream::new(batch, codec, cap);
+    let mut stream = RecordStream::new(batch, codec, require_keys);
     let next = |_| stream.skim().map_err(Rejected::from);
-    let checked = list_invalid_records(batch.header(), require_keys, window, next);
-    if stream.exceeds_cap() {
-        return Err(Rejected::Decompress(DecompressError::TooLarge { cap }));
-    }
-    let max_timestamp = checked?;
+    let max_timestamp = list_invalid_records(batch.header(), require_keys, window, next)?;
     stream.end()?;
     Ok(max_timestamp)
 }

@@ -11,7 +11,7 @@ const BATCHES: usize = 12;
 #[test]
 fn a_damaged_batch_is_an_error_with_its_file_and_position() {
     let temp_dir = tempdir().unwrap();
-    let log = CommitLog::open(temp_dir.path()).unwrap();
+    let log = buffered().open(temp_dir.path()).unwrap();
     for n in 0..3 * BATCHES {
         log.append_record(&NewRecord::new(0, None, Some(format!("{n:02}").as_bytes()))).unwrap();
         if n % 3 == 2 {
@@ -54,7 +54,7 @@ fn a_damaged_batch_is_an_error_with_its_file_and_position() {
 #[test]
 fn batches_larger_than_the_read_buffer_are_valid() {
     let temp_dir = tempdir().unwrap();
-    let log = CommitLog::open(temp_dir.path()).unwrap();
+    let log = buffered().open(temp_dir.path()).unwrap();
     for size in [10, 300_000, 300_000, 10] {
         log.append(vec![7; size]).unwrap();
     }
@@ -66,7 +66,7 @@ fn batches_larger_than_the_read_buffer_are_valid() {
 #[test]
 fn a_tail_ends_after_an_error() {
     let temp_dir = tempdir().unwrap();
-    let log = CommitLog::open(temp_dir.path()).unwrap();
+    let log = buffered().open(temp_dir.path()).unwrap();
     (0..9).for_each(|_| _ = log.append("x").unwrap());
     log.delete_before(5).unwrap();
     let mut tail = log.tail(0);

@@ -25,7 +25,7 @@ pub(super) fn disk() -> SimDisk {
 
 #[test]
 fn full_disk_rejects_new_records_and_keeps_accepted_ones() {
-    let (disk, options) = (disk(), CommitLogOptions::default().buffer_bytes(1000));
+    let (disk, options) = (disk(), buffered().buffer_bytes(1000));
     let log = open(&disk, &options).unwrap();
     let mut taken = Vec::new();
     let append = |taken: &mut Vec<String>, size: usize| {
@@ -66,7 +66,7 @@ fn power_loss_at_any_call_keeps_flushed_records_in_order() {
     let mut cuts = 0;
     for seed in 0..300 {
         let (disk, mut random) = (disk(), Random::new(seed));
-        let options = CommitLogOptions::default()
+        let options = buffered()
             .segment_bytes(2000 + random.below(9000) as u32)
             .buffer_bytes(random.below(1500) as usize);
         let log = open(&disk, &options).unwrap();
@@ -111,7 +111,7 @@ fn power_loss_at_any_call_keeps_flushed_records_in_order() {
 fn concurrent_append_all_calls_stay_contiguous() {
     for buffer_bytes in [0, 300, 5_000] {
         let temp_dir = tempdir().unwrap();
-        let options = CommitLogOptions::default().buffer_bytes(buffer_bytes).segment_bytes(50_000);
+        let options = buffered().buffer_bytes(buffer_bytes).segment_bytes(50_000);
         let log = options.open(temp_dir.path()).unwrap();
         let write = |writer: usize| {
             for row in 0..40 {
@@ -146,7 +146,7 @@ fn concurrent_append_all_calls_stay_contiguous() {
 fn retained_record_is_unchanged_by_later_reads() {
     for codec in [Compression::None, Compression::Lz4].into_iter().filter(|codec| codec.is_built_in()) {
         let temp_dir = tempdir().unwrap();
-        let log = CommitLogOptions::default().compression(codec).open(temp_dir.path()).unwrap();
+        let log = buffered().compression(codec).open(temp_dir.path()).unwrap();
         let value = |n: i64| format!("{n} {}", "x".repeat(n as usize % 300));
         for n in 0..20_050 {
             log.append(value(n)).unwrap();
@@ -170,7 +170,7 @@ fn retained_record_is_unchanged_by_later_reads() {
 #[test]
 fn flushed_records_in_a_new_directory_survive_a_power_loss() {
     for seed in 0..20 {
-        let (disk, options) = (SimDisk::new(), CommitLogOptions::default());
+        let (disk, options) = (SimDisk::new(), buffered());
         disk.create_dir(Path::new(DIR)).unwrap();
         let log = open(&disk, &options).unwrap();
         log.append("a").unwrap();
@@ -184,7 +184,7 @@ fn flushed_records_in_a_new_directory_survive_a_power_loss() {
 
 #[test]
 fn a_shutdown_marker_that_a_killed_process_removed_does_not_come_back() {
-    let (disk, options) = (disk(), CommitLogOptions::default());
+    let (disk, options) = (disk(), buffered());
     open(&disk, &options).unwrap().close().unwrap();
     let marker = Path::new(DIR).join(".kafka_cleanshutdown");
     disk.remove(&marker).unwrap();

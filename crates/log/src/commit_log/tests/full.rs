@@ -40,13 +40,13 @@ fn after_power_loss(disk: &SimDisk, seed: u64) -> CommitLog {
     disk.power_off();
     disk.power_on(seed);
     disk.set_free_space(None);
-    open(disk, &CommitLogOptions::default()).unwrap()
+    open(disk, &buffered()).unwrap()
 }
 
 #[test]
 fn unwritten_records_are_readable_on_a_full_disk() {
     for codec in [Compression::None, Compression::Lz4].into_iter().filter(|codec| codec.is_built_in()) {
-        let (disk, log, end) = filled(&CommitLogOptions::default().compression(codec));
+        let (disk, log, end) = filled(&buffered().compression(codec));
         for from in [0, 200, 201, end - 1, end] {
             assert_eq!(values(&log, from), all(from..end));
         }
@@ -64,7 +64,7 @@ fn unwritten_records_are_readable_on_a_full_disk() {
 fn deletion_frees_space() {
     for (segment_bytes, before) in [(5_000, Some(190)), (5_000, None), (1 << 20, Some(200)), (1 << 20, None)]
     {
-        let (disk, log, end) = filled(&CommitLogOptions::default().segment_bytes(segment_bytes));
+        let (disk, log, end) = filled(&buffered().segment_bytes(segment_bytes));
         // Includes records that never reached the disk.
         let before = before.unwrap_or(end - 1);
         log.delete_before(before).unwrap();
@@ -80,7 +80,7 @@ fn deletion_frees_space() {
 #[test]
 fn retention_frees_space() {
     let disk = disk();
-    let options = CommitLogOptions::default().segment_bytes(5_000).buffer_bytes(1_000);
+    let options = buffered().segment_bytes(5_000).buffer_bytes(1_000);
     let log = open(&disk, &options).unwrap();
     (0..200).for_each(|_| _ = append(&log).unwrap());
     log.close().unwrap();
@@ -95,7 +95,7 @@ fn retention_frees_space() {
 #[test]
 fn failed_first_write_of_a_segment_triggers_retention() {
     let disk = disk();
-    let options = CommitLogOptions::default().segment_bytes(5_000).retain_bytes(8_000).buffer_bytes(0);
+    let options = buffered().segment_bytes(5_000).retain_bytes(8_000).buffer_bytes(0);
     let log = open(&disk, &options).unwrap();
     // One record fills a segment. For the fourth, there is space for the roll but not for the record.
     for _ in 0..3 {
@@ -110,7 +110,7 @@ fn failed_first_write_of_a_segment_triggers_retention() {
 
 #[test]
 fn retried_deletion_becomes_durable() {
-    let (disk, log, _) = filled(&CommitLogOptions::default());
+    let (disk, log, _) = filled(&buffered());
     assert!(log.delete_before(7).unwrap_err().is_disk_full());
     disk.set_free_space(None);
     log.delete_before(7).unwrap();
@@ -123,7 +123,7 @@ fn retried_deletion_becomes_durable() {
 fn close_on_a_full_disk_syncs_written_records() {
     for seed in 0..8 {
         let disk = disk();
-        let log = open(&disk, &CommitLogOptions::default()).unwrap();
+        let log = open(&disk, &buffered()).unwrap();
         (0..20).for_each(|_| _ = append(&log).unwrap());
         assert_eq!(log.read(0).count(), 20, "they are in the file");
         disk.set_free_space(Some(0));
@@ -138,7 +138,7 @@ fn failed_close_is_reported_to_every_handle() {
     let mut failures = 0;
     for call in 0..30 {
         let disk = disk();
-        let log = open(&disk, &CommitLogOptions::default()).unwrap();
+        let log = open(&disk, &buffered()).unwrap();
         append(&log).unwrap();
         disk.fail_at(disk.calls() + call, Fault::Error(ErrorKind::Other));
         let has_failed = log.clone().close().is_err();

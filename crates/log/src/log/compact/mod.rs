@@ -50,8 +50,8 @@ use rewrite::Outcome;
 use skip_ranges::SkipRanges;
 use transactions::Transactions;
 
-/// The limit on a batch's decompressed size.
-const MAX_DECOMPRESSED: usize = ottla_records::validate::MAX_COMPACTED_BYTES;
+/// The most decompressed bytes of a batch that are held in memory. A larger batch is streamed.
+const HELD_BYTES: usize = 16 << 20;
 /// The largest buffer that is kept between compactions.
 const KEPT_BYTES: usize = 1 << 20;
 

@@ -11,8 +11,8 @@ use ottla_records::{Batch, Entry, EntryError, FilterResult, Record, mutant};
 use super::output::Output;
 use super::transactions::{Marker, Transactions};
 use super::{
-    Compaction, CompactionCounts, CompactionThrottle, Compactor, MAX_DECOMPRESSED, OffsetMap, Outdated,
-    Rewritten, Source,
+    Compaction, CompactionCounts, CompactionThrottle, Compactor, HELD_BYTES, OffsetMap, Outdated, Rewritten,
+    Source,
 };
 use crate::error::Error;
 use crate::index::FileKind;
@@ -214,7 +214,7 @@ impl Compaction {
                 true => FilterResult::Empty,
                 false => {
                     let keep = |record: &Record<'_>| stays || policy.keeps(record, tombstones);
-                    compactor.filter.filter(&entry, MAX_DECOMPRESSED, horizon, keep, out).map_err(corrupt)?
+                    compactor.filter.filter(&entry, HELD_BYTES, horizon, keep, out).map_err(corrupt)?
                 }
             };
             if let (FilterResult::Empty, Entry::Batch(batch)) = (filtered, &entry)

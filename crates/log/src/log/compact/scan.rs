@@ -6,7 +6,7 @@ use ottla_records::{Entry, mutant};
 use super::map::Key;
 use super::skip_ranges::{SkipRange, SkipRanges};
 use super::{
-    Compaction, CompactionThrottle, Compactor, MAX_DECOMPRESSED, OffsetMap, Outdated, Source, Transactions,
+    Compaction, CompactionThrottle, Compactor, HELD_BYTES, OffsetMap, Outdated, Source, Transactions,
 };
 use crate::error::Error;
 use crate::index::FileKind;
@@ -130,23 +130,15 @@ impl Compaction {
                 Entry::Legacy(_) => true,
             };
             if has_keys {
-                let records =
-                    entry.records(compactor.filter.decompressor(), MAX_DECOMPRESSED).map_err(corrupt)?;
                 let mut with_key = 0;
-                for record in records {
-                    let record = record.map_err(corrupt)?;
-                    if record.offset < self.first_dirty {
-                        continue;
-                    }
-                    if let Some(key) = record.key {
+                let has_room = entry.visit_keys(compactor.filter.decompressor(), HELD_BYTES, |record| {
+                    if let Some(key) = record.key.filter(|_| record.offset >= self.first_dirty) {
                         found.next.push((found.map.key(key), record.offset));
                         with_key += 1;
                     }
-                    if found.next.len() == PREFETCH_KEYS && !found.note() {
-                        return Ok(Some(false));
-                    }
-                }
-                if !found.note() {
+                    found.next.len() < PREFETCH_KEYS || found.note()
+                });
+                if !has_room.map_err(corrupt)? || !found.note() {
                     return Ok(Some(false));
                 }
                 if let Some(batch) = entry.as_batch().filter(|batch| !batch.is_transactional()) {

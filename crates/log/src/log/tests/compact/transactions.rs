@@ -123,3 +123,18 @@ fn last_batch_below_the_high_watermark_or_the_recovery_point_is_kept() {
     log.flush(NOW).unwrap();
     assert_eq!(again(&mut log, NOW + 1000), ["2 x1"]);
 }
+
+/// KAFKA-21410.
+#[test]
+fn abort_before_the_dirty_range_does_not_hide_a_later_tombstone() {
+    let mut log = Bench::new(config()).create();
+    transactional(&mut log, 7, 0, &[("a", "aborted")]);
+    mark(&mut log, 7, false);
+    put(&mut log, &[("k", "old")]);
+    transactional(&mut log, 7, 1, &[("k", "")]);
+    mark(&mut log, 7, true);
+    log.roll(NOW).unwrap();
+    log.set_first_dirty(2);
+    compact(&mut log, NOW);
+    assert_eq!(rows(&log), ["3 k="]);
+}
