@@ -47,6 +47,5 @@ pub use tasks::TaskSet;
 #[allow(deprecated)]
 pub use {
     cluster::Answer,
-    consumer::Seen,
     http::{Site, http_get},
 };

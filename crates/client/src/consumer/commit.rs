@@ -30,6 +30,7 @@ impl Consumer {
     /// [`ConsumerError::CommitFailed`] if the consumer is no longer a member of the group,
     /// [`ConsumerError::NoGroup`] without a `group.id`, or the coordinator's error.
     pub async fn commit(&mut self) -> Result<(), ConsumerError> {
+        self.rewind_unread();
         let offsets = self.consumed();
         self.commit_offsets(&offsets).await
     }

@@ -65,7 +65,7 @@ pub enum ConsumerError {
     /// There is no committed offset, and `auto.offset.reset` is `none`.
     #[error("Undefined offset with no reset policy for partitions: [{0}]")]
     NoOffset(TopicPartition),
-    /// The fetch position is out of range, and `auto.offset.reset` is `none`.
+    /// The fetch position is out of range, and the consumer does not reset it.
     #[error(
         "Fetch position {offset} is out of range for partition {partition}, and no reset policy is configured"
     )]

@@ -76,8 +76,11 @@ impl Consumer {
         session.forget();
         (session.busy, session.not_before) = (false, Some(Instant::now() + PAUSE));
         self.metadata_refresh.stale = true;
-        for place in self.places.values_mut().filter(|place| place.preferred_replica == Some(node)) {
+        for place in
+            self.places.values_mut().filter(|place| place.preferred_replica.unwrap_or(place.leader) == node)
+        {
             place.preferred_replica = None;
+            place.is_unavailable = true;
         }
     }
 
@@ -131,16 +134,17 @@ impl Consumer {
         };
         let Some(place) = self.places.get_mut(&partition).filter(current) else { return Ok(()) };
         let code = ErrorCode::from_i16(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        place.is_unavailable = code != ErrorCode::None;
         match code {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => {
                 if place.preferred_replica.take().is_some() {
                     return Ok(()); // the follower may be lagging; retry at the leader
                 }
-                if self.settings.reset == Reset::None {
+                if self.settings.reset == Reset::None || self.fails_out_of_range {
                     return Err(ConsumerError::OutOfRange { partition, offset });
                 }
-                tracing::info!("{partition}: offset {offset} is out of range: resetting");
+                tracing::warn!("{partition}: offset {offset} is out of range: applying auto.offset.reset");
                 let start = self.reset_start();
                 self.last_position_version += 1;
                 if let Some(place) = self.places.get_mut(&partition) {
@@ -209,6 +213,7 @@ impl Consumer {
                 continue;
             };
             place.resolving = false;
+            place.is_unavailable = offset.is_err();
             match offset {
                 Ok(offset) => {
                     (place.fetch, place.position, place.start) = (offset, offset, None);
@@ -327,6 +332,7 @@ impl Consumer {
                 if reported.leader_epoch >= place.leader_epoch || reported.leader_epoch < 0 {
                     (place.leader, place.leader_epoch) = (reported.leader_id, reported.leader_epoch);
                 }
+                place.is_unavailable |= place.leader < 0;
                 self.metadata_refresh.stale |= reported.leader_id < 0;
             }
         }

@@ -63,16 +63,21 @@ impl ConsumedOffsets {
 ///
 /// Read them with [`Fetched::for_each`], which verifies and decompresses each batch on the calling thread.
 /// The consumer's position is already past these records; see
-/// [`Consumer::rewind`](super::Consumer::rewind).
+/// [`Consumer::rewind`](super::Consumer::rewind). A corrupt batch moves it back to the first record that was not read.
 #[derive(Debug)]
 pub struct Fetched {
     pub(crate) parts: Vec<Part>,
-    pub(crate) decompressors: Arc<DecompressorPool>,
+    pub(crate) shared: Arc<Shared>,
 }
 
-/// A pool of idle decompressors.
+/// What a consumer shares with the results of its polls.
 #[derive(Debug, Default)]
-pub(crate) struct DecompressorPool(Mutex<Vec<Decompressor>>);
+pub(crate) struct Shared {
+    idle_decompressors: Mutex<Vec<Decompressor>>,
+    /// The partitions whose records a corrupt batch has kept from being read, each with its position version and the first of
+    /// those offsets.
+    pub(super) unread: Mutex<Vec<(TopicPartition, u32, i64)>>,
+}
 
 /// Batches of one partition.
 #[derive(Debug, Clone)]
@@ -100,7 +105,8 @@ impl Fetched {
     /// result.
     ///
     /// # Errors
-    /// [`ConsumerError`] for a corrupt batch or record.
+    /// [`ConsumerError`] for a corrupt batch or record. The consumer then commits no offset beyond the records that `see` has
+    /// accepted, and fetches the others again.
     pub fn for_each<E>(
         &mut self,
         see: impl FnMut(&ConsumerRecord<'_>) -> Result<(), E>,
@@ -118,16 +124,27 @@ impl Fetched {
         most: usize,
         mut see: impl FnMut(&ConsumerRecord<'_>) -> Result<(), E>,
     ) -> Result<Result<(), E>, ConsumerError> {
-        let spare = self.decompressors.0.lock().pop();
+        let spare = self.shared.idle_decompressors.lock().pop();
         let mut decompressor = spare.unwrap_or_default();
         let mut end = Ok(Ok(()));
-        for part in &self.parts {
-            end = part.for_each(&mut decompressor, most, &mut see);
+        for (index, part) in self.parts.iter().enumerate() {
+            let mut next = part.from;
+            end = part.for_each(&mut decompressor, most, &mut |record| {
+                next = record.record.offset + 1;
+                see(record)
+            });
+            if end.is_err() {
+                let later = self.parts[index + 1..].iter().map(|part| (part, part.from));
+                let unread = [(part, next)].into_iter().chain(later);
+                let unread =
+                    unread.map(|(part, offset)| (part.partition.clone(), part.position_version, offset));
+                self.shared.unread.lock().extend(unread);
+            }
             if !matches!(end, Ok(Ok(()))) {
                 break;
             }
         }
-        self.decompressors.0.lock().push(decompressor);
+        self.shared.idle_decompressors.lock().push(decompressor);
         end
     }
 
@@ -336,7 +353,7 @@ mod tests {
 
     fn seen(parts: Vec<Part>) -> Vec<(i64, String)> {
         let mut all = Vec::new();
-        let mut fetched = Fetched { parts, decompressors: Arc::default() };
+        let mut fetched = Fetched { parts, shared: Arc::default() };
         let end = fetched.for_each(|record| {
             let value = String::from_utf8(record.record.value.unwrap().to_vec()).unwrap();
             all.push((record.record.offset, value));
@@ -394,7 +411,7 @@ mod tests {
     fn a_damaged_batch_is_an_error() {
         let mut bytes = batch(0, None, &["a"], Compression::None);
         *bytes.last_mut().unwrap() ^= 1;
-        let mut fetched = Fetched { parts: vec![part(bytes, 0, None)], decompressors: Arc::default() };
+        let mut fetched = Fetched { parts: vec![part(bytes, 0, None)], shared: Arc::default() };
         let error = fetched.for_each(|_| Ok::<(), ()>(())).unwrap_err();
         assert!(matches!(error, ConsumerError::Batch { .. }), "{error}");
     }

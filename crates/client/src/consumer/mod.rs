@@ -34,7 +34,7 @@ pub use fetched::{ConsumedOffsets, ConsumerRecord, Fetched};
 
 use crate::properties::Properties;
 use crate::{Cluster, TopicPartition};
-use fetched::{DecompressorPool, Part};
+use fetched::{Part, Shared};
 use membership::Membership;
 use partition_state::{PartitionState, Session};
 use settings::Settings;
@@ -146,7 +146,9 @@ pub struct Consumer {
     ids: HashMap<Arc<str>, Uuid>,
     names: HashMap<Uuid, Arc<str>>,
     buffer: VecDeque<Part>,
-    decompressors: Arc<DecompressorPool>,
+    shared: Arc<Shared>,
+    /// Whether a position outside the log is an error whatever `auto.offset.reset` says.
+    fails_out_of_range: bool,
     event_sender: mpsc::UnboundedSender<Event>,
     events: mpsc::UnboundedReceiver<Event>,
     /// Assignment changes that `poll` has yet to return, each with the partitions to remove afterwards.
@@ -203,7 +205,8 @@ impl Consumer {
             ids: HashMap::new(),
             names: HashMap::new(),
             buffer: VecDeque::new(),
-            decompressors: Arc::default(),
+            shared: Arc::default(),
+            fails_out_of_range: false,
             event_sender,
             events,
             pending_changes: VecDeque::new(),
@@ -215,6 +218,14 @@ impl Consumer {
             last_position_version: 0,
             stats: ConsumerStats::default(),
         })
+    }
+
+    /// Makes [`poll`](Consumer::poll) return [`ConsumerError::OutOfRange`] if a position is outside the log, as when retention has
+    /// overtaken the consumer. `auto.offset.reset` then applies only to partitions without a committed offset.
+    #[must_use]
+    pub fn failing_out_of_range(mut self) -> Consumer {
+        self.fails_out_of_range = true;
+        self
     }
 
     /// Replaces the assignment with these partitions, without group management.
@@ -275,6 +286,7 @@ impl Consumer {
             return Err(ConsumerError::NothingToRead);
         }
         let until = Instant::now() + within;
+        self.rewind_unread();
         for partition in std::mem::take(&mut self.revoking) {
             self.places.remove(&partition);
         }
@@ -323,7 +335,32 @@ impl Consumer {
     /// Returns the offset of the next record to return, or `None` if the partition is unassigned or has no
     /// position yet.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.places.get(partition).filter(|place| place.start.is_none()).map(|place| place.position)
+        let place = self.places.get(partition).filter(|place| place.start.is_none())?;
+        let unread = self.shared.unread.lock();
+        let unread =
+            unread.iter().filter(|(at, version, _)| at == partition && *version == place.position_version);
+        Some(unread.map(|(.., offset)| *offset).fold(place.position, i64::min))
+    }
+
+    /// Returns the assigned partitions whose last fetch or offset lookup has failed, or that have no leader. The consumer keeps
+    /// trying, so to the caller of `poll` they only look empty.
+    pub fn unavailable(&self) -> Vec<TopicPartition> {
+        self.places
+            .iter()
+            .filter(|(_, place)| place.is_unavailable)
+            .map(|(partition, _)| partition.clone())
+            .collect()
+    }
+
+    /// Moves the positions back over the records that a corrupt batch has kept from the application.
+    fn rewind_unread(&mut self) {
+        let unread = std::mem::take(&mut *self.shared.unread.lock());
+        for (partition, version, offset) in unread {
+            if self.places.get(&partition).is_some_and(|place| place.position_version == version) {
+                // The partition is assigned.
+                let _ = self.seek(&partition, Start::Offset(offset));
+            }
+        }
     }
 
     /// Changes the position of a partition and discards its prefetched records.
@@ -419,7 +456,7 @@ impl Consumer {
         if parts.is_empty() {
             return None;
         }
-        Some(Fetched { parts, decompressors: self.decompressors.clone() })
+        Some(Fetched { parts, shared: self.shared.clone() })
     }
 
     /// Starts a fetch at each node that has fetchable partitions and no fetch in flight.
@@ -449,17 +486,5 @@ impl Consumer {
                 let _ = event_sender.send(event);
             });
         }
-    }
-}
-
-/// Deprecated name of [`ConsumedOffsets`].
-#[deprecated(note = "renamed to `ConsumedOffsets`")]
-pub use self::ConsumedOffsets as Seen;
-
-impl Consumer {
-    /// Deprecated name of [`Consumer::rewind`].
-    #[deprecated(note = "renamed to `rewind`")]
-    pub fn give_back(&mut self, fetched: &Fetched, seen: &ConsumedOffsets) -> Result<(), ConsumerError> {
-        self.rewind(fetched, seen)
     }
 }

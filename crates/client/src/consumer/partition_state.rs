@@ -35,6 +35,8 @@ pub(super) struct PartitionState {
     /// The preferred read replica (KIP-392).
     pub(super) preferred_replica: Option<i32>,
     pub(super) paused: bool,
+    /// Whether the last attempt to read it has failed.
+    pub(super) is_unavailable: bool,
     pub(super) buffered: usize,
     pub(super) not_before: Option<Instant>,
 }
@@ -52,6 +54,7 @@ impl PartitionState {
             leader_epoch: -1,
             preferred_replica: None,
             paused: false,
+            is_unavailable: false,
             buffered: 0,
             not_before: None,
         }

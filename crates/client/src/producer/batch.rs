@@ -1,5 +1,6 @@
 //! Producer batches and the futures of their records (`ProducerBatch`).
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,10 +9,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use ottla_records::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE};
-use ottla_records::{BatchBuilder, Compressor, crc};
+use ottla_records::{BatchBuilder, Compressor, Decompressor, Header, NewRecord, crc};
 use parking_lot::Mutex;
 
 use super::ProducerError;
+use super::settings::Settings;
 
 /// The metadata of a delivered record, like Kafka's `RecordMetadata`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,19 +46,23 @@ impl Sent {
 
     /// Returns the result without waiting, or `None` while the record is pending.
     pub fn poll_now(&self) -> Option<Result<Delivered, ProducerError>> {
-        self.done.0.lock().ended.as_ref().map(|(_, end)| self.of(end))
+        self.done.0.lock().of_record(self.index).map(|part| self.of(part))
     }
 
     /// Returns when the record was acknowledged or failed.
     pub fn done_at(&self) -> Option<Instant> {
-        self.done.0.lock().ended.as_ref().map(|(at, _)| *at)
+        self.done.0.lock().of_record(self.index).map(|(_, (at, _))| *at)
     }
 
-    fn of(&self, end: &End) -> Result<Delivered, ProducerError> {
+    fn of(&self, (first, (_, end)): (i32, &(Instant, End))) -> Result<Delivered, ProducerError> {
         let place = end.as_ref().map_err(Clone::clone)?;
         Ok(Delivered {
             partition: self.partition,
-            offset: if place.base_offset < 0 { -1 } else { place.base_offset + i64::from(self.index) },
+            offset: if place.base_offset < 0 {
+                -1
+            } else {
+                place.base_offset + i64::from(self.index - first)
+            },
             timestamp: if place.append_time < 0 { self.timestamp } else { place.append_time },
         })
     }
@@ -67,8 +73,8 @@ impl Future for Sent {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.done.0.lock();
-        match &state.ended {
-            Some((_, end)) => Poll::Ready(self.of(end)),
+        match state.of_record(self.index) {
+            Some(part) => Poll::Ready(self.of(part)),
             None => {
                 state.wait(context.waker());
                 Poll::Pending
@@ -86,17 +92,31 @@ pub(super) struct Acknowledged {
 
 type End = Result<Acknowledged, ProducerError>;
 
-/// The result of a batch, shared by the futures of its records.
+/// The result of a batch, shared by the futures of its records. The parts of a batch that was split end separately.
 #[derive(Debug, Default)]
 pub(super) struct BatchResult(Mutex<Waiting>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Waiting {
-    ended: Option<(Instant, End)>,
+    /// Each part by the index of its first record, with its result once it has one.
+    parts: BTreeMap<i32, Option<(Instant, End)>>,
+    pending_parts: usize,
     wakers: Vec<Waker>,
 }
 
+impl Default for Waiting {
+    fn default() -> Waiting {
+        Waiting { parts: [(0, None)].into(), pending_parts: 1, wakers: Vec::new() }
+    }
+}
+
 impl Waiting {
+    /// Returns the first index and the result of the part that has this record, if it has ended.
+    fn of_record(&self, index: i32) -> Option<(i32, &(Instant, End))> {
+        let (first, ended) = self.parts.range(..=index).next_back()?;
+        Some((*first, ended.as_ref()?))
+    }
+
     fn wait(&mut self, waker: &Waker) {
         // One task that waits for many records of a batch is woken once.
         if !self.wakers.iter().any(|known| known.will_wake(waker)) {
@@ -106,19 +126,32 @@ impl Waiting {
 }
 
 impl BatchResult {
-    pub(super) fn end(&self, end: End) {
+    /// Ends the part with this number, unless it has ended already.
+    pub(super) fn end(&self, (_, first): Number, end: End) {
         let mut state = self.0.lock();
-        if state.ended.is_none() {
-            state.ended = Some((Instant::now(), end));
+        if let Some(ended) = state.parts.get_mut(&first).filter(|ended| ended.is_none()) {
+            *ended = Some((Instant::now(), end));
+            state.pending_parts -= 1;
             let wakers = std::mem::take(&mut state.wakers);
             drop(state);
             wakers.into_iter().for_each(Waker::wake);
         }
     }
 
+    /// Begins a new part at this record. Returns false if the record has a result already.
+    fn divide(&self, index: i32) -> bool {
+        let mut state = self.0.lock();
+        if state.of_record(index).is_some() {
+            return false;
+        }
+        state.parts.insert(index, None);
+        state.pending_parts += 1;
+        true
+    }
+
     pub(super) fn poll_ended(&self, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.lock();
-        if state.ended.is_some() {
+        if state.pending_parts == 0 {
             return Poll::Ready(());
         }
         state.wait(context.waker());
@@ -139,11 +172,14 @@ impl Stamp {
         Stamp { id: NO_PRODUCER_ID, epoch: NO_PRODUCER_EPOCH, sequence: NO_SEQUENCE };
 }
 
+/// A position in the order of a partition's batches: the number of the batch that took the records, and the index in it of the
+/// first one. The index is 0 unless that batch was split.
+pub(super) type Number = (u64, i32);
+
 /// A batch that is queued or in flight.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Its position in the order of the partition's batches.
-    pub(super) number: u64,
+    pub(super) number: Number,
     pub(super) created: Instant,
     /// Bytes of `buffer.memory` that it takes.
     pub(super) memory: usize,
@@ -167,7 +203,62 @@ pub(super) enum Body {
     Sealed { bytes: Bytes, stamp: Stamp },
 }
 
+/// Returns an empty batch with the producer's settings.
+pub(super) fn builder(settings: &Settings) -> BatchBuilder {
+    BatchBuilder::new(0)
+        .compression(settings.compression, settings.level)
+        .transactional(settings.transactional_id.is_some())
+}
+
 impl Batch {
+    /// Gives the result to the futures of its records.
+    pub(super) fn end(&self, end: End) {
+        self.done.end(self.number, end);
+    }
+
+    /// Returns the halves of a batch that the broker has rejected for its size, or `None` if it cannot be split. They keep the
+    /// records' sequence numbers, so later batches stay valid.
+    pub(super) fn split(&self, settings: &Settings) -> Option<[Batch; 2]> {
+        let Body::Sealed { bytes, stamp } = &self.body else { return None };
+        let middle = self.records / 2;
+        if middle == 0 {
+            return None;
+        }
+        let mut decompressor = Decompressor::new();
+        let mut records = decompressor.records(&ottla_records::Batch::parse(bytes).ok()?, usize::MAX).ok()?;
+        let mut half = |first: i32, count: i32, memory: usize| {
+            let sequence = if *stamp == Stamp::NONE {
+                NO_SEQUENCE
+            } else {
+                stamp.sequence.wrapping_add(first) & i32::MAX
+            };
+            let mut builder = builder(settings).producer(stamp.id, stamp.epoch, sequence);
+            for record in records.by_ref().take(count as usize) {
+                let record = record.ok()?;
+                let headers: Vec<Header<'_>> = record.headers.iter().collect();
+                builder.append(&NewRecord {
+                    headers: &headers,
+                    ..NewRecord::new(record.timestamp, record.key, record.value)
+                });
+            }
+            Some(Batch {
+                number: (self.number.0, self.number.1 + first),
+                created: self.created,
+                memory,
+                done: self.done.clone(),
+                records: count,
+                body: Body::Sealed { bytes: builder.build().into(), stamp: Stamp { sequence, ..*stamp } },
+                attempts: 0,
+                unsent: 0,
+                not_before: None,
+                last: Some("the broker has rejected a larger batch for its size".to_owned()),
+            })
+        };
+        let memory = self.memory / 2;
+        let halves = [half(0, middle, memory)?, half(middle, self.records - middle, self.memory - memory)?];
+        self.done.divide(halves[1].number.1).then_some(halves)
+    }
+
     pub(super) fn size(&self) -> usize {
         match &self.body {
             Body::Open(builder) => builder.size(),
@@ -237,7 +328,7 @@ mod tests {
         let mut builder = BatchBuilder::new(0);
         builder.append(&NewRecord::new(7, Some(b"k"), Some(b"v")));
         let mut batch = Batch {
-            number: 0,
+            number: (0, 0),
             created: Instant::now(),
             memory: 0,
             done: Arc::default(),

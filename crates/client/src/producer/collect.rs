@@ -150,7 +150,7 @@ impl State {
             let no_leader = (slot.leader < 0).then(|| ErrorCode::LeaderNotAvailable.name().to_owned());
             let sent_before = batch.stamp().is_some();
             let name = self.topics[topic].name.clone();
-            batch.done.end(Err(ProducerError::Expired {
+            batch.end(Err(ProducerError::Expired {
                 partition: TopicPartition::new(name, partition as i32),
                 records: batch.records,
                 after: now - batch.created,
@@ -187,7 +187,7 @@ impl Partition {
             return Some(Blocked::Leaderless);
         }
         let most = if settings.idempotent { MAX_IDEMPOTENT_IN_FLIGHT } else { usize::MAX };
-        let one = settings.in_flight == 1 || self.restart;
+        let one = settings.in_flight == 1 || self.restart || !self.has_delivered;
         if (one && !self.in_flight.is_empty()) || self.in_flight.len() >= most {
             return Some(Blocked::OnResponse);
         }

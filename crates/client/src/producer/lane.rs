@@ -11,7 +11,7 @@ use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::{ErrorCode, wire};
 use tokio::sync::mpsc;
 
-use super::batch::Acknowledged;
+use super::batch::{Acknowledged, Batch};
 use super::collect::DrainedBatch;
 use super::{ProducerError, Shared};
 use crate::cluster::random;
@@ -183,15 +183,15 @@ impl Shared {
             ErrorCode::None => Ok(place),
             // An earlier attempt wrote the batch, but its response was lost.
             ErrorCode::DuplicateSequenceNumber => Ok(Acknowledged { base_offset: -1, append_time: -1 }),
+            // It follows a batch that has failed, and waits for that one.
+            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId
+                if !self.is_oldest(drained) =>
+            {
+                Err(again(false, true))
+            }
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId if can_recover => {
-                let mut state = self.state.lock();
-                let slot = &state.topics[topic].partitions[partition];
-                let first = slot.in_flight.iter().all(|(number, _)| *number >= drained.batch.number)
-                    && slot.queue.front().is_none_or(|front| front.number > drained.batch.number);
-                if first {
-                    state.restart(topic, partition);
-                }
-                Err(again(false, first))
+                self.state.lock().restart(topic, partition);
+                Err(again(false, true))
             }
             ErrorCode::InvalidProducerEpoch if can_recover => {
                 let mut state = self.state.lock();
@@ -211,6 +211,11 @@ impl Shared {
                 Err(again(!immediately, immediately))
             }
             code => {
+                if matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
+                    && let Some(halves) = drained.batch.split(&self.settings)
+                {
+                    return Err(Failure::Split(Box::new(halves)));
+                }
                 let name = self.state.lock().topics[topic].name.clone();
                 let message = match code {
                     ErrorCode::TopicAuthorizationFailed => Some(exception::topic_denied(&name)),
@@ -220,6 +225,14 @@ impl Shared {
                 Err(Failure::Final(ProducerError::Rejected { partition, code, message }))
             }
         }
+    }
+
+    /// Returns whether no earlier batch of the partition is queued or in flight.
+    fn is_oldest(&self, drained: &DrainedBatch) -> bool {
+        let state = self.state.lock();
+        let slot = &state.topics[drained.topic].partitions[drained.partition];
+        slot.in_flight.iter().all(|(number, _)| *number >= drained.batch.number)
+            && slot.queue.front().is_none_or(|front| front.number > drained.batch.number)
     }
 
     /// Completes or re-enqueues each batch of a request.
@@ -238,12 +251,17 @@ impl Shared {
             let records = u64::from(batch.records.unsigned_abs());
             let error = match end {
                 Ok(place) => {
+                    slot.has_delivered = true;
                     state.free(&batch);
                     state.stats.batches += 1;
                     state.stats.delivered += records;
                     state.stats.bytes += bytes.len() as u64;
                     drop(state);
-                    batch.done.end(Ok(place));
+                    batch.end(Ok(place));
+                    continue;
+                }
+                Err(Failure::Split(halves)) => {
+                    (*halves).into_iter().for_each(|half| state.put_back(topic, partition, half));
                     continue;
                 }
                 Err(Failure::Again { why, stale, immediately })
@@ -253,11 +271,7 @@ impl Shared {
                     batch.not_before =
                         (!immediately).then(|| now + self.settings.retry.pause(batch.attempts, random()));
                     batch.last = Some(why);
-                    slot.put_back(batch);
-                    if !slot.active {
-                        slot.active = true;
-                        state.active.push_back((topic, partition));
-                    }
+                    state.put_back(topic, partition, batch);
                     state.stale |= stale;
                     state.stats.retries += 1;
                     continue;
@@ -277,7 +291,7 @@ impl Shared {
                 state.restart(topic, partition);
             }
             drop(state);
-            batch.done.end(Err(error));
+            batch.end(Err(error));
         }
         let mut state = self.state.lock();
         state.stats.requests += 1;
@@ -294,6 +308,8 @@ impl Shared {
 enum Failure {
     /// Retry, immediately or after a backoff. `stale` requests a metadata refresh.
     Again { why: String, stale: bool, immediately: bool },
+    /// The batch is too large, so send these instead.
+    Split(Box<[Batch; 2]>),
     /// Do not retry.
     Final(ProducerError),
 }

@@ -230,8 +230,8 @@ impl Producer {
             shared.fail_waiting(&ProducerError::Closed);
             let mut state = shared.state.lock();
             for partition in state.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-                for (_, done) in &partition.in_flight {
-                    done.end(Err(ProducerError::Closed));
+                for (number, done) in &partition.in_flight {
+                    done.end(*number, Err(ProducerError::Closed));
                 }
             }
         }

@@ -122,7 +122,7 @@ impl Shared {
             for batch in std::mem::take(&mut slot.queue) {
                 state.free(&batch);
                 state.stats.errors += u64::from(batch.records.unsigned_abs());
-                batch.done.end(Err(why.clone()));
+                batch.end(Err(why.clone()));
             }
         }
         drop(state);

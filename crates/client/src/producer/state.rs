@@ -7,10 +7,10 @@ use std::time::Instant;
 use foldhash::{HashMap, HashMapExt};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataResponse;
-use ottla_records::{BatchBuilder, HEADER_SIZE, NewRecord};
+use ottla_records::{HEADER_SIZE, NewRecord};
 use uuid::Uuid;
 
-use super::batch::{Batch, BatchResult, Body, Sent};
+use super::batch::{self, Batch, BatchResult, Body, Number, Sent};
 use super::partitioner::{self, Sticky};
 use super::settings::Settings;
 use super::transaction::Stage;
@@ -54,7 +54,9 @@ pub(super) struct Partition {
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,
     pub(super) queue: VecDeque<Batch>,
-    pub(super) in_flight: Vec<(u64, Arc<BatchResult>)>,
+    pub(super) in_flight: Vec<(Number, Arc<BatchResult>)>,
+    /// Whether a batch was acknowledged. Until then the broker accepts any sequence, so a batch could overtake a rejected one.
+    pub(super) has_delivered: bool,
     pub(super) identity: Option<Identity>,
     pub(super) next_sequence: i32,
     /// The sequence has a gap: once nothing is in flight, it restarts at 0 with a bumped epoch (KIP-360).
@@ -179,6 +181,16 @@ impl State {
         AppendResult::Yes { sent, ended, wake }
     }
 
+    /// Re-enqueues a failed batch in its original order.
+    pub(super) fn put_back(&mut self, topic: usize, partition: usize, batch: Batch) {
+        let slot = &mut self.topics[topic].partitions[partition];
+        let at = slot.queue.partition_point(|other| other.number < batch.number);
+        slot.queue.insert(at, batch);
+        if !std::mem::replace(&mut slot.active, true) {
+            self.active.push_back((topic, partition));
+        }
+    }
+
     /// Releases the memory of a completed batch.
     pub(super) fn free(&mut self, batch: &Batch) {
         self.memory_used -= batch.memory;
@@ -271,6 +283,7 @@ impl Partition {
             leader_epoch: -1,
             queue: VecDeque::new(),
             in_flight: Vec::new(),
+            has_delivered: false,
             identity: None,
             next_sequence: 0,
             restart: false,
@@ -287,12 +300,10 @@ impl Partition {
     }
 
     fn open(&mut self, memory: usize, settings: &Settings, now: Instant) {
-        let mut builder = BatchBuilder::new(0)
-            .compression(settings.compression, settings.level)
-            .transactional(settings.transactional_id.is_some());
+        let mut builder = batch::builder(settings);
         builder.reserve(memory - HEADER_SIZE.min(memory));
         self.queue.push_back(Batch {
-            number: self.next_number,
+            number: (self.next_number, 0),
             created: now,
             memory,
             done: Arc::default(),
@@ -304,11 +315,5 @@ impl Partition {
             last: None,
         });
         self.next_number += 1;
-    }
-
-    /// Re-enqueues a failed batch in its original order.
-    pub(super) fn put_back(&mut self, batch: Batch) {
-        let at = self.queue.iter().position(|other| other.number > batch.number).unwrap_or(self.queue.len());
-        self.queue.insert(at, batch);
     }
 }

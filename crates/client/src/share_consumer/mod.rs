@@ -445,8 +445,19 @@ impl ShareConsumer {
         });
     }
 
+    /// Returns the assigned partitions whose leader is not known. The consumer keeps trying, so to the caller of `poll` they
+    /// only look empty.
+    pub fn unavailable(&self) -> Vec<TopicPartition> {
+        let named = |(id, index): &At| Some(TopicPartition::new(self.names.get(id)?.clone(), *index));
+        self.without_leader().filter_map(named).collect()
+    }
+
+    fn without_leader(&self) -> impl Iterator<Item = &At> {
+        self.assigned.iter().filter(|at| self.leaders.get(*at).is_none_or(|leader| *leader < 0))
+    }
+
     fn has_unknown_leader(&self) -> bool {
-        self.assigned.iter().any(|at| self.leaders.get(at).is_none_or(|leader| *leader < 0))
+        self.without_leader().next().is_some()
     }
 
     /// Starts a metadata refresh if an assigned partition has no known leader.

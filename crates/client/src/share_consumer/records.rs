@@ -49,7 +49,7 @@ impl Part {
             check_crcs,
             position_version: 0,
         };
-        let records = Fetched { parts: vec![part.whole()?], decompressors: Default::default() };
+        let records = Fetched { parts: vec![part.whole()?], shared: Default::default() };
         Ok(Some(Part { node, at: data.at, acquired: data.acquired, records }))
     }
 }

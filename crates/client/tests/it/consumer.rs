@@ -32,6 +32,8 @@ struct BrokerState {
     is_rebalance_due: bool,
     commits: Vec<(i32, i64)>,
     left: bool,
+    /// Whether a batch with a wrong CRC follows the records.
+    is_corrupt: bool,
 }
 
 fn batch() -> Vec<u8> {
@@ -80,6 +82,13 @@ async fn broker() -> (Cluster, Arc<Mutex<BrokerState>>) {
                 let request = FetchRequest::decode(body, v).unwrap();
                 let mut data = PartitionData::default();
                 match request.topics.first().map(|topic| topic.partitions[0].fetch_offset) {
+                    Some(BEGIN..END) if state.is_corrupt => {
+                        let mut corrupt = BatchBuilder::new(END);
+                        corrupt.append(&NewRecord::new(1, None, Some(b"lost")));
+                        let mut bytes = [batch(), corrupt.build()].concat();
+                        *bytes.last_mut().unwrap() ^= 1;
+                        data.records = Some(Records::Bytes(bytes.into()));
+                    }
                     Some(BEGIN..END) => data.records = Some(Records::Bytes(batch().into())),
                     Some(END) | None => {}
                     Some(_) => data.error_code = ErrorCode::OffsetOutOfRange.code(),
@@ -249,6 +258,23 @@ async fn rewound_records_are_not_committed_and_are_redelivered() {
     consumer.rewind(&fetched, &ConsumedOffsets::default()).unwrap();
     assert_eq!(consumer.position(&TopicPartition::new("t", 0)), Some(105));
     consumer.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn nothing_is_committed_beyond_a_corrupt_batch() {
+    let (cluster, state) = broker().await;
+    state.lock().is_corrupt = true;
+    let mut consumer = Consumer::new(cluster, &Properties::new().with("group.id", "g")).unwrap();
+    consumer.subscribe(&["t"]).unwrap();
+    let mut fetched = loop {
+        if let Polled::Records(fetched) = consumer.poll(Duration::from_secs(60)).await.unwrap() {
+            break fetched;
+        }
+    };
+    assert!(fetched.for_each(|_| Ok::<(), ()>(())).is_err());
+    assert_eq!(consumer.position(&TopicPartition::new("t", 0)), Some(END));
+    consumer.close().await.unwrap();
+    assert_eq!(state.lock().commits.last(), Some(&(1, END)));
 }
 
 #[tokio::test]

@@ -210,3 +210,26 @@ async fn records_that_cannot_be_sent_are_refused_at_once() {
     }
     panic!("the error must name the partition and the timeout: {text}");
 }
+
+#[tokio::test]
+async fn a_batch_that_is_too_large_is_split_until_a_single_record_is() {
+    const LARGE: Then = Then::Code(ErrorCode::MessageTooLarge);
+    let (cluster, seen) = leader(&[LARGE, Then::Writes, LARGE, LARGE]).await;
+    let properties = quick()
+        .with("linger.ms", "60000")
+        .with("delivery.timeout.ms", "120000")
+        .with("max.in.flight.requests.per.connection", "1");
+    let producer = Producer::new(cluster, &properties).await.unwrap();
+    let mut sent = Vec::new();
+    for value in ["a", "b", "c", "d"] {
+        sent.push(producer.send(&record(value)).await.unwrap());
+    }
+    producer.flush().await;
+    let results: Vec<_> =
+        sent.iter().map(|it| it.poll_now().unwrap().map(|it| it.offset).map_err(|it| it.code())).collect();
+    assert_eq!(results, [Ok(40), Ok(41), Err(Some(ErrorCode::MessageTooLarge)), Ok(40)]);
+    let batches: Vec<_> =
+        seen.lock().iter().map(|(epoch, sequence, values)| (*epoch, *sequence, values.concat())).collect();
+    let expected = [(0, 0, "abcd"), (0, 0, "ab"), (0, 2, "cd"), (0, 2, "c"), (1, 0, "d")];
+    assert_eq!(batches, expected.map(|(epoch, sequence, values)| (epoch, sequence, values.to_owned())));
+}
