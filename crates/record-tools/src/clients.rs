@@ -1,7 +1,9 @@
 //! Client creation and signal handling for the tools that produce and consume.
 
 use ottla_cli::runtime::{self, Stop};
-use ottla_client::{Cluster, Consumer, Producer, Properties, Role, ShareConsumer};
+use ottla_client::{
+    Cluster, Consumer, ConsumerError, Producer, Properties, Role, ShareConsumer, TopicPartition,
+};
 
 /// Connects to the cluster and warns about unknown configuration keys.
 pub async fn cluster(bootstrap: &str, properties: &Properties, role: Role) -> Result<Cluster, Stop> {
@@ -14,11 +16,32 @@ pub async fn cluster(bootstrap: &str, properties: &Properties, role: Role) -> Re
     Ok(Cluster::connect(bootstrap, properties).await?)
 }
 
-/// Prints the error that a consumer was still retrying when the tool's timeout expired, if there is one.
-pub(crate) fn report_retried_error(cluster: &Cluster) {
-    if let Some(error) = cluster.retried_error() {
-        eprintln!("    cause: {error}");
+/// Ends a tool whose timeout has expired. That is a success only if there were no more records, so it fails if the consumer was
+/// still retrying a request, or could not read the `unavailable` partitions.
+pub(crate) fn timed_out(cluster: &Cluster, unavailable: &[TopicPartition]) -> Result<(), Stop> {
+    match cluster.retried_error() {
+        Some(error) => Err(Stop::error(format!("    cause: {error}"))),
+        None if unavailable.is_empty() => Ok(()),
+        None => Err(Stop::error(format!(
+            "    cause: the partitions {} could not be read\n    next: ottla health",
+            runtime::java_list(unavailable)
+        ))),
     }
+}
+
+/// Returns the end of a console consumer whose poll has failed. Kafka's tools print the same, but exit with 0.
+pub(crate) fn poll_failed(error: &ConsumerError, logger: &str) -> Stop {
+    let (class, message) = error.exception();
+    runtime::log("ERROR", "Error processing message, terminating consumer process: ", logger);
+    eprintln!("{class}: {message}");
+    Stop::quiet(1)
+}
+
+/// Logs a failure to close a consumer, which has then not stored its progress.
+pub(crate) fn close_failed(error: &ConsumerError, logger: &str) -> Stop {
+    let (class, message) = error.exception();
+    runtime::log("ERROR", &format!("Failed to close the consumer: {class}: {message}"), logger);
+    Stop::quiet(1)
 }
 
 /// Connects and creates a producer.

@@ -131,19 +131,15 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
             code = signals.next() => Err(Stop::quiet(code)),
         };
         let closed = tokio::select! {
-            closed = consumer.close() => closed.map(drop),
+            closed = consumer.close() => closed.map(drop).map_err(|error| clients::close_failed(&error, LOGGER)),
             _ = signals.next() => Ok(()),
         };
-        if let Err(error) = closed {
-            let (class, message) = error.exception();
-            runtime::log("ERROR", &format!("Failed to close the consumer: {class}: {message}"), LOGGER);
-        }
         eprintln!("Processed a total of {} messages", console.count);
         if prints_events {
             writeln!(out, "shutdown_complete")?;
         }
         out.flush()?;
-        ended
+        ended.and(closed)
     })
 }
 
@@ -194,17 +190,11 @@ impl Console {
                     since = Instant::now();
                 }
                 Ok(None) => {}
-                Err(error) => {
-                    let (class, message) = error.exception();
-                    runtime::log("ERROR", "Error processing message, terminating consumer process: ", LOGGER);
-                    eprintln!("{class}: {message}");
-                    return Ok(());
-                }
+                Err(error) => return Err(clients::poll_failed(&error, LOGGER)),
             }
             if self.timeout.is_some_and(|timeout| since.elapsed() >= timeout) {
                 runtime::log("ERROR", "Error processing message, terminating consumer process: ", LOGGER);
-                clients::report_retried_error(consumer.cluster());
-                return Ok(());
+                return clients::timed_out(consumer.cluster(), &consumer.unavailable());
             }
         }
         Ok(())

@@ -267,7 +267,7 @@ async fn one(
     let took = begin.elapsed();
     let wrong = |message: String| Stop::error(message);
     let Some(mut fetched) = fetched else {
-        clients::report_retried_error(consumer.cluster());
+        consumer.cluster().retried_error().iter().for_each(|error| eprintln!("    cause: {error}"));
         return Err(wrong("poll() timed out before finding a result (timeout:[60000ms])".to_owned()));
     };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

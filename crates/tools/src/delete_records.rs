@@ -48,6 +48,7 @@ fn delete_records(args: &[String], out: &mut Out) -> Result<(), Stop> {
         writeln!(out, "Executing records delete operation")?;
         let outcomes = delete(&cluster, &requested).await?;
         writeln!(out, "Records delete operation completed:")?;
+        let is_complete = outcomes.values().all(Result::is_ok);
         for (partition, outcome) in outcomes {
             match outcome {
                 Ok(low_watermark) => {
@@ -56,7 +57,7 @@ fn delete_records(args: &[String], out: &mut Out) -> Result<(), Stop> {
                 Err(error) => writeln!(out, "partition: {partition}\terror: {error}")?,
             }
         }
-        Ok(())
+        if is_complete { Ok(()) } else { Err(Stop::quiet(1)) }
     })
 }
 

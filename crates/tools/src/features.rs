@@ -10,9 +10,9 @@ use ottla_cli::args::argparse::{Arg, Namespace, Parser};
 use ottla_cli::runtime::{self, KAFKA_VERSION, Out, Stop, ToolException};
 use ottla_client::Cluster;
 use ottla_metadata::MetadataVersion;
-use ottla_metadata::features::{FEATURES, Feature, METADATA_VERSION};
+use ottla_metadata::features::{FEATURES, Feature, KRAFT_VERSION, METADATA_VERSION};
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
-use ottla_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest};
 
 use crate::shared;
 
@@ -155,7 +155,7 @@ fn features(args: &[String], out: &mut Out) -> Result<(), Stop> {
         let id = ns.integer("node_id").unwrap_or_default();
         return Err(Stop::error(format!("Invalid node id {id}: must be non-negative.")));
     }
-    let updates = match command {
+    let mut updates = match command {
         "describe" => BTreeMap::new(),
         _ => requested_updates(command, &ns)?,
     };
@@ -166,6 +166,17 @@ fn features(args: &[String], out: &mut Out) -> Result<(), Stop> {
         let call = if command == "describe" { "describeFeatures" } else { "updateFeatures" };
         let cluster = runtime::open_either(server, controller, &properties).await;
         let cluster = cluster.map_err(|exception| exception.calling(call))?;
+        if command == "upgrade"
+            && ns.given("release_version")
+            && updates.contains_key(KRAFT_VERSION)
+            && has_static_quorum(&cluster, call).await?
+        {
+            updates.remove(KRAFT_VERSION);
+            eprintln!(
+                "{KRAFT_VERSION} stays at 0. To make the controller quorum dynamic, which cannot be undone, use \
+                 --feature {KRAFT_VERSION}=1."
+            );
+        }
         match command {
             "describe" => describe(&cluster, &ns, out).await,
             _ => update(&cluster, command, updates, &ns, out).await,
@@ -173,17 +184,32 @@ fn features(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
+/// Returns the features as the node `node_id`, or any node, reports them.
+async fn features_of(
+    cluster: &Cluster,
+    node_id: Option<i32>,
+    call: &'static str,
+) -> Result<ApiVersionsResponse, Stop> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: KAFKA_VERSION.into(),
     };
-    let response = match ns.integer("node_id") {
+    let response = match node_id {
         Some(id) => cluster.node(id, &request).await,
         None => cluster.any(&request).await,
     };
-    let mut response = response.map_err(|error| ToolException::from(error).calling("describeFeatures"))?;
+    let response = response.map_err(|error| ToolException::from(error).calling(call))?;
     ToolException::of_item(response.error_code, None)?;
+    Ok(response)
+}
+
+async fn has_static_quorum(cluster: &Cluster, call: &'static str) -> Result<bool, Stop> {
+    let finalized = features_of(cluster, None, call).await?.finalized_features;
+    Ok(!finalized.iter().any(|it| it.name == KRAFT_VERSION && it.max_version_level > 0))
+}
+
+async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
+    let mut response = features_of(cluster, ns.integer("node_id"), "describeFeatures").await?;
     response.supported_features.retain(|feature| feature.name != ottla_metadata::features::IMPORT);
     response.supported_features.stable_sort_by(|a, b| a.name.cmp(&b.name));
     let epoch = response.finalized_features_epoch;

@@ -288,8 +288,13 @@ impl Application<'_> {
             current.extend(committed);
             all(ResetTarget::Shift(by))
         } else if let Some(file) = opts.value("from-file") {
-            let mut requested = from_csv(&files::read(file)?)?;
-            requested.retain(|at, _| partitions.contains(at));
+            let requested = from_csv(&files::read(file)?)?;
+            if let Some(other) = requested.keys().find(|at| !partitions.contains(at)) {
+                let message =
+                    format!("the file has a line for {other}, which is not a partition of the input topics");
+                let next = "    next: name its topic with --input-topics, or remove the line";
+                return Err(ToolException::illegal_argument(message).caused(next).into());
+            }
             reset::exactly(requested)
         } else if let Some(text) = opts.value("to-datetime") {
             all(ResetTarget::Time(plan::date_time(text).map_err(unwrapped)?))
@@ -391,7 +396,12 @@ fn from_csv(text: &str) -> Result<Offsets, ToolException> {
             })
         };
         let partition = i32::try_from(number(partition)?).unwrap_or(-1);
-        offsets.insert(TopicPartition::new(topic.trim(), partition), number(offset)?);
+        let (partition, offset) = (TopicPartition::new(topic.trim(), partition), number(offset)?);
+        if offsets.insert(partition.clone(), offset).is_some_and(|other| other != offset) {
+            return Err(ToolException::illegal_argument(format!(
+                "line {at}: an earlier line has another offset for {partition}"
+            )));
+        }
     }
     Ok(offsets)
 }

@@ -114,8 +114,13 @@ impl Dev {
 
     fn console(&self, request: &str, user_info: &str, body: &Value) -> Result<(u16, Value)> {
         let port = self.ready["nodes"][0]["operations_port"].as_u64().context("no console")?;
-        let login = format!("Authorization: Basic {}\r\n", STANDARD.encode(user_info));
-        http(port.try_into()?, request, if user_info.is_empty() { "" } else { &login }, body)
+        let headers = if user_info.is_empty() {
+            let token = std::fs::read_to_string(self.dir.join("ottla-data/console.token"))?;
+            format!("X-Ottla-Console: {}\r\n", token.trim())
+        } else {
+            format!("X-Ottla-Console: 1\r\nAuthorization: Basic {}\r\n", STANDARD.encode(user_info))
+        };
+        http(port.try_into()?, request, &headers, body)
     }
 
     /// Returns the records of a topic as the console shows them.
@@ -132,7 +137,7 @@ impl Dev {
 
 fn http(port: u16, request: &str, headers: &str, body: &Value) -> Result<(u16, Value)> {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let head = "Connection: close\r\nContent-Type: application/json\r\nX-Ottla-Console: 1";
+    let head = "Connection: close\r\nContent-Type: application/json";
     let length = body.len();
     let response = ops::send(
         port,

@@ -10,7 +10,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use ottla_cli::runtime::{self, Out, Stop};
-use ottla_client::{ConsumedOffsets, Consumer, ConsumerRecord, Fetched, Polled, TopicPartition};
+use ottla_client::{
+    ConsumedOffsets, Consumer, ConsumerError, ConsumerRecord, Fetched, Polled, TopicPartition,
+};
 
 use crate::clients::{self, Signals};
 use options::Options;
@@ -41,21 +43,17 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
             ended = console.read(&mut consumer, out) => ended,
             code = signals.next() => stopped(code, io::stdin().is_terminal()),
         };
-        let written = console.write(out);
+        let written = out.flush();
         let closed = tokio::select! {
-            closed = consumer.close() => closed,
+            closed = consumer.close() => closed.map_err(|error| clients::close_failed(&error, LOGGER)),
             _ = signals.next() => Ok(()),
         };
-        if let Err(error) = closed {
-            let (class, message) = error.exception();
-            runtime::log("ERROR", &format!("Failed to close the consumer: {class}: {message}"), LOGGER);
-        }
         eprintln!("Processed a total of {} messages", console.count);
         if console.options.system_test_events && written.is_ok() {
             writeln!(out, "shutdown_complete")?;
         }
         out.flush().or_else(closed_pipe)?;
-        ended
+        ended.and(closed)
     })
 }
 
@@ -84,6 +82,8 @@ enum StopReason {
     Counted,
     /// A record cannot be formatted.
     Unreadable(String),
+    /// A batch is corrupt.
+    Corrupt(ConsumerError),
     /// Standard output is closed or failed.
     Output(io::Error),
 }
@@ -116,20 +116,14 @@ impl Console {
                     }
                 }
                 Ok(_) => {}
-                Err(error) => {
-                    let (class, message) = error.exception();
-                    runtime::log("ERROR", "Error processing message, terminating consumer process: ", LOGGER);
-                    eprintln!("{class}: {message}");
-                    return Ok(());
-                }
+                Err(error) => return Err(clients::poll_failed(&error, LOGGER)),
             }
             if let Some(ms) = self.options.timeout_ms
                 && since.elapsed() > Duration::from_millis(ms)
             {
                 runtime::log("ERROR", "Error processing message, terminating consumer process: ", LOGGER);
                 eprintln!("org.apache.kafka.common.errors.TimeoutException");
-                clients::report_retried_error(consumer.cluster());
-                return Ok(());
+                return clients::timed_out(consumer.cluster(), &consumer.unavailable());
             }
         }
         Ok(())
@@ -143,27 +137,25 @@ impl Console {
             if self.options.max_messages.is_some_and(|most| self.count >= most) {
                 return Err(StopReason::Counted);
             }
-            shown.note(record);
-            self.one(record, out)
-        })?;
-        match seen {
-            Ok(()) => {
-                let done = self.options.max_messages.is_some_and(|most| self.count >= most);
-                if let Err(error) = self.write(out) {
-                    return Self::closed(error);
-                }
-                Ok(done)
-            }
-            Err(why) => {
-                consumer.rewind(fetched, &shown)?;
-                match why {
-                    StopReason::Counted => Ok(true),
-                    StopReason::Output(error) => Self::closed(error),
-                    StopReason::Unreadable(why) => {
-                        Err(Stop::error(format!("Unknown error when running consumer: {why}"))
-                            .and_err("    next: add --skip-message-on-error to go on with the next record"))
-                    }
-                }
+            self.one(record, out).map(|()| shown.note(record))
+        });
+        let mut stop = seen.unwrap_or_else(|error| Err(StopReason::Corrupt(error))).err();
+        // The next poll may commit the offsets of these records.
+        if let Err(error) = self.write(out) {
+            stop = Some(StopReason::Output(error));
+        }
+        let Some(stop) = stop else { return Ok(false) };
+        if matches!(stop, StopReason::Output(_)) {
+            shown = ConsumedOffsets::default();
+        }
+        consumer.rewind(fetched, &shown)?;
+        match stop {
+            StopReason::Counted => Ok(true),
+            StopReason::Output(error) => Self::closed(error),
+            StopReason::Corrupt(error) => Err(error.into()),
+            StopReason::Unreadable(why) => {
+                Err(Stop::error(format!("Unknown error when running consumer: {why}"))
+                    .and_err("    next: add --skip-message-on-error to go on with the next record"))
             }
         }
     }

@@ -135,7 +135,8 @@ impl Console {
         if code >= 128 && (unsent > 0 || self.failed > 0) {
             eprintln!("{} messages were typed but not sent.", unsent as u64 + self.failed);
         }
-        ended
+        // Each failure has been logged. Kafka's tool exits with 0 after them.
+        ended.and(if self.failed > 0 { Err(Stop::quiet(1)) } else { Ok(()) })
     }
 
     async fn lines_until_end(

@@ -203,7 +203,12 @@ fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
             metrics(&consumer, read, out)?;
         }
         out.flush()?;
-        Ok(consumer.close().await?)
+        let ended = match read.records < options.records {
+            true => clients::timed_out(consumer.cluster(), &consumer.unavailable()),
+            false => Ok(()),
+        };
+        consumer.close().await?;
+        ended
     })
 }
 
@@ -259,7 +264,6 @@ async fn read(
              the --timeout option to increase the timeout.",
             options.timeout_ms
         )?;
-        clients::report_retried_error(consumer.cluster());
     }
     Ok(read)
 }

@@ -373,8 +373,10 @@ fn produce(args: &[String], out: &mut Out) -> Result<(), Stop> {
         if options.metrics {
             metrics(&producer, out)?;
         }
+        let is_complete = producer.stats().delivered >= options.records;
         producer.close(Duration::ZERO).await;
-        Ok(())
+        // Each failure has been logged. Kafka's tool exits with 0 after them.
+        if is_complete { Ok(()) } else { Err(Stop::quiet(1)) }
     })
 }
 

@@ -130,12 +130,10 @@ impl Run {
                 1 => client_id.to_owned(),
                 _ => format!("{client_id}-{}", index + 1),
             };
-            let mut first_cluster = None;
             for index in 0..self.members {
                 let mut properties = self.properties.clone();
                 properties.set("client.id", &client_id(index));
                 let member = clients::share_consumer(&self.bootstrap, &properties).await?.reading_ahead();
-                first_cluster.get_or_insert_with(|| member.cluster().clone());
                 let (topic, all) = (self.topic.clone(), all.clone());
                 let (records, timeout_ms) = (self.records, self.timeout_ms);
                 reading.spawn(async move { read(member, &topic, &all, index, records, timeout_ms).await });
@@ -144,11 +142,11 @@ impl Run {
             beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
             beat.tick().await;
             let mut last: Vec<(i64, i64)> = vec![(0, 0); self.members];
-            let mut last_ms = start_ms;
+            let (mut last_ms, mut ended) = (start_ms, Ok(()));
             loop {
                 tokio::select! {
                     member = reading.join_next() => match member {
-                        Some(Ok(read)) => read?,
+                        Some(Ok(read)) => ended = ended.and(read?),
                         Some(Err(gone)) => std::panic::resume_unwind(gone.into_panic()),
                         None => break,
                     },
@@ -188,10 +186,10 @@ impl Run {
                      use the --timeout option to increase the timeout.",
                     self.timeout_ms
                 )?;
-                first_cluster.iter().for_each(clients::report_retried_error);
             }
             writeln!(out, "{}", self.line(start_ms, end_ms, read, read))?;
-            Ok(out.flush()?)
+            out.flush()?;
+            ended
         })
     }
 
@@ -211,7 +209,8 @@ impl Run {
     }
 }
 
-/// Runs one member until all members together have consumed `records`, or the timeout expires.
+/// Runs one member until all members together have consumed `records`, or the timeout expires. The inner error is the cause of
+/// a timeout.
 async fn read(
     mut member: ShareConsumer,
     topic: &str,
@@ -219,7 +218,7 @@ async fn read(
     index: usize,
     records: i64,
     timeout_ms: i64,
-) -> Result<(), Stop> {
+) -> Result<Result<(), Stop>, Stop> {
     member.subscribe(&[topic]);
     while all.now().0 < records && now_ms() - all.last_ms.load(Ordering::Relaxed) <= timeout_ms {
         let Some(mut fetched) = member.poll(Duration::from_millis(100)).await? else { continue };
@@ -237,5 +236,11 @@ async fn read(
         all.members[index].bytes.fetch_add(read.1, Ordering::Relaxed);
         all.last_ms.store(now_ms(), Ordering::Relaxed);
     }
-    Ok(member.close().await.map(drop)?)
+    let ended = if all.now().0 < records {
+        clients::timed_out(member.cluster(), &member.unavailable())
+    } else {
+        Ok(())
+    };
+    member.close().await?;
+    Ok(ended)
 }

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use ottla_local_cluster::Topology;
+use ottla_local_cluster::{Quorum, Topology};
 
 use crate::support::{OTTLA, ready_cluster};
 
@@ -57,5 +57,17 @@ fn unstable_levels_are_described_as_in_apache_kafka() -> Result<()> {
             ensure!(!done && text.contains("Refusing to perform the requested downgrade"), "{text}");
         }
     }
+    Ok(())
+}
+
+#[test]
+fn release_upgrade_keeps_a_static_quorum() -> Result<()> {
+    let cluster = ready_cluster(Topology::combined(1).quorum(Quorum::Static))?;
+    let at = format!("localhost:{}", cluster.nodes()[0].port.context("broker")?);
+    let (done, text) = features(&["--bootstrap-server", &at, "upgrade", "--release-version", "4.4"])?;
+    ensure!(
+        done && text.contains("kraft.version stays at 0") && !text.contains("kraft.version was"),
+        "{text}"
+    );
     Ok(())
 }

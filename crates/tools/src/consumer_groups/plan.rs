@@ -41,7 +41,7 @@ fn hash_code(at: &TopicPartition) -> u32 {
 /// group first.
 ///
 /// # Errors
-/// Fails, naming the line, on input that Java's CSV reader rejects.
+/// Fails, naming the line, on input that Java's CSV reader rejects, and on two offsets for one partition.
 pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, Offsets>, ToolException> {
     let lines: Vec<(usize, &str)> = files::csv_lines(text).collect();
     let is_short = lines.first().is_some_and(|(_, line)| fields(line).len() <= 3);
@@ -74,9 +74,31 @@ pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, O
             return Err(ToolException::illegal_argument("Invalid negative offset"));
         }
         let at = TopicPartition::new(topic.trim(), partition);
-        plan.entry(group.to_owned()).or_default().insert(at, offset);
+        if plan.entry(group.to_owned()).or_default().insert(at, offset).is_some_and(|other| other != offset) {
+            return Err(bad("an earlier line has another offset for this partition"));
+        }
     }
     Ok(plan)
+}
+
+/// Like [`from_csv`]. It also fails if a line belongs to none of the `selected` groups, because that line would be skipped.
+pub(crate) fn from_csv_for(
+    text: &str,
+    groups: &[&str],
+    selected: &[String],
+) -> Result<BTreeMap<String, Offsets>, ToolException> {
+    let plan = from_csv(text, groups)?;
+    let others: Vec<String> =
+        plan.keys().filter(|group| !selected.contains(group)).map(|it| format!("{it:?}")).collect();
+    if others.is_empty() {
+        return Ok(plan);
+    }
+    let message = format!(
+        "the file has lines for groups that are not selected: {}; nothing was changed",
+        others.join(", ")
+    );
+    Err(ToolException::illegal_argument(message)
+        .caused("    next: name these groups with --group, or remove their lines"))
 }
 
 /// Splits a CSV line into fields. An empty last field is dropped, and a doubled quote inside quotes is one
@@ -146,7 +168,7 @@ fn quoted(field: &str) -> String {
     field.to_owned()
 }
 
-/// Parses `YYYY-MM-DDThh:mm:ss.sss` with an optional `Z`, `+hh:mm` or `+hh` (UTC by default) into
+/// Parses `YYYY-MM-DDThh:mm:ss.sss` with an optional `Z`, `+hh:mm`, `+hhmm` or `+hh` (UTC by default) into
 /// milliseconds since the epoch, like Kafka's `Utils.getDateTime`.
 pub(crate) fn date_time(text: &str) -> Result<i64, ToolException> {
     let bad = |message: String| {
@@ -170,15 +192,18 @@ fn instant(text: &str) -> Option<i64> {
     let day = number(&mut rest, "T")?;
     let hour = number(&mut rest, ":")?;
     let minute = number(&mut rest, ":")?;
-    let second = number(&mut rest, ".")?;
-    let millis = number(&mut rest, "")?;
+    let second = number(&mut rest, "")?;
+    let mut millis = 0;
+    if let Some(fraction) = rest.strip_prefix(['.', ',']) {
+        rest = fraction.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        let digits = Some(&fraction[..fraction.len() - rest.len()]).filter(|digits| !digits.is_empty())?;
+        millis = format!("{digits:0<3.3}").parse().ok()?;
+    }
     let month = time::Month::try_from(u8::try_from(month).ok()?).ok()?;
     let date =
         time::Date::from_calendar_date(i32::try_from(year).ok()?, month, u8::try_from(day).ok()?).ok()?;
     let small = |value: i64| u8::try_from(value).ok();
-    let clock =
-        time::Time::from_hms_milli(small(hour)?, small(minute)?, small(second)?, u16::try_from(millis).ok()?)
-            .ok()?;
+    let clock = time::Time::from_hms_milli(small(hour)?, small(minute)?, small(second)?, millis).ok()?;
     let utc = time::PrimitiveDateTime::new(date, clock).assume_utc();
     let millis = i64::try_from(utc.unix_timestamp_nanos() / 1_000_000).ok()?;
     Some(millis - offset_minutes(rest)? * 60_000)
@@ -192,20 +217,23 @@ fn number(rest: &mut &str, separator: &str) -> Option<i64> {
     Some(value)
 }
 
-/// Parses `Z`, `+hh:mm` or `+hh`, ignoring any trailing text.
+/// Parses `Z`, `+hh:mm`, `+hhmm` or `+hh`. Java ignores what follows the hours if it is not `:mm`, which would move the time.
 fn offset_minutes(text: &str) -> Option<i64> {
-    if text.starts_with('Z') {
-        return Some(0);
-    }
-    let sign = match text.as_bytes().first()? {
-        b'+' => 1,
-        b'-' => -1,
+    let (sign, digits) = match text.split_at_checked(1)? {
+        ("Z", "") => return Some(0),
+        ("+", digits) => (1, digits),
+        ("-", digits) => (-1, digits),
         _ => return None,
     };
-    let hours: i64 = text.get(1..3)?.parse().ok().filter(|hours| (0..24).contains(hours))?;
-    let minutes =
-        text.get(3..6).and_then(|text| text.strip_prefix(':')).and_then(|text| text.parse::<i64>().ok());
-    Some(sign * (hours * 60 + minutes.filter(|minutes| (0..60).contains(minutes)).unwrap_or(0)))
+    let (hours, minutes) = match digits.split_at_checked(2)? {
+        (hours, "") => (hours, "00"),
+        (hours, minutes) => (hours, minutes.strip_prefix(':').unwrap_or(minutes)),
+    };
+    let two_digits = |text: &str, limit: i64| {
+        let is_plain = text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_digit());
+        text.parse::<i64>().ok().filter(|value| is_plain && *value < limit)
+    };
+    Some(sign * (two_digits(hours, 24)? * 60 + two_digits(minutes, 60)?))
 }
 
 /// Parses `PnDTnHnMnS` into milliseconds, like Java's `Duration.parse`.

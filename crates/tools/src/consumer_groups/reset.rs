@@ -21,6 +21,8 @@ struct Reset<'a> {
     cluster: &'a Cluster,
     parser: &'a Parser,
     opts: &'a ParsedOptions,
+    /// The offsets of `--from-file`.
+    plan: Option<BTreeMap<String, Offsets>>,
     /// Whether an error was reported for a group. The remaining groups are still processed.
     has_failed: bool,
 }
@@ -31,9 +33,10 @@ pub(super) async fn reset(
     opts: &ParsedOptions,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let mut this = Reset { cluster, parser, opts, has_failed: false };
+    let groups = server::selected(cluster, opts).await?;
+    let mut this = Reset { cluster, parser, opts, plan: plan_file(opts, &groups)?, has_failed: false };
     let mut done: BTreeMap<String, Vec<(TopicPartition, i64)>> = BTreeMap::new();
-    for group in server::selected(cluster, opts).await? {
+    for group in groups {
         let state = match server::describe(cluster, &group).await {
             Ok(group) => group.described.state,
             Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => {
@@ -104,8 +107,7 @@ impl Reset<'_> {
             }
             return new_offsets(self.cluster, &each(partitions, target, &current)?, &current, out).await;
         }
-        if let Some(path) = opts.value("from-file") {
-            let mut plan = plan::from_csv(&file(path)?, &opts.values("group"))?;
+        if let Some(plan) = &mut self.plan {
             let Some(requested) = plan.remove(group) else {
                 writeln!(out, "{}", error_line(&format!("No reset plan for group {group} found")))?;
                 self.has_failed = true;
@@ -224,9 +226,14 @@ pub(crate) async fn new_offsets(
     Ok(resets.into_iter().map(|(at, reset)| (at, reset.to)).collect())
 }
 
-/// Reads a plan file.
-pub(crate) fn file(path: &str) -> Result<String, ToolException> {
-    files::read(path).map_err(|exception| exception.within("java.lang.RuntimeException"))
+/// Reads the file of `--from-file`, if there is one. Each of its lines must belong to one of the `selected` groups.
+pub(crate) fn plan_file(
+    opts: &ParsedOptions,
+    selected: &[String],
+) -> Result<Option<BTreeMap<String, Offsets>>, ToolException> {
+    let Some(path) = opts.value("from-file") else { return Ok(None) };
+    let text = files::read(path).map_err(|exception| exception.within("java.lang.RuntimeException"))?;
+    plan::from_csv_for(&text, &opts.values("group"), selected).map(Some)
 }
 
 /// Checks that every partition exists and has a leader.

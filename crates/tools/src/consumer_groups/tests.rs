@@ -153,6 +153,12 @@ fn plans_are_read_with_and_without_groups() {
     assert_eq!(saved["g"], Offsets::from([(at("t", 0), 5), (at("t", 1), 6)]));
     assert_eq!(plan::from_csv("t;0;5\r\nt;1;6\r\n", &["g"]).expect("a spreadsheet's")["g"], saved["g"]);
     assert!(plan::from_csv("t,0\n", &["g"]).is_err());
+    assert!(
+        plan::from_csv("t,0,5\nt,0,6\n", &["g"]).is_err() && plan::from_csv("t,0,5\nt,0,5\n", &["g"]).is_ok()
+    );
+    let skipped =
+        plan::from_csv_for("g,t,0,5\ng ,t,1,6\n", &["g"], &["g".to_owned()]).expect_err("another group");
+    assert!(skipped.message.contains("\"g \""), "{}", skipped.message);
     assert!(plan::from_csv("t,0,-5\n", &["g"]).is_err());
 }
 
@@ -173,11 +179,15 @@ fn times_are_read_as_java_reads_them() {
     assert_eq!(ms("1970-01-02T00:00:00.000"), Ok(86_400_000));
     assert_eq!(ms("1970-01-01T09:00:00.005+09:00"), Ok(5));
     assert_eq!(ms("1970-01-01T09:00:00.005+09"), Ok(5));
+    assert_eq!(ms("1970-01-01T05:30:00.005+0530"), Ok(5));
+    assert_eq!(ms("1970-01-01T00:00:01.5"), Ok(1_500));
+    assert_eq!(ms("1970-01-01T00:00:01.123456789Z"), Ok(1_123));
+    assert_eq!(ms("1970-01-01T00:00:01-00:01"), Ok(61_000));
+    for zone in ["+5", "+053", "+05:3", "+05:60", "+05:30x", "Z+05", " IST"] {
+        assert!(ms(&format!("1970-01-02T00:00:00.000{zone}")).is_err(), "{zone}");
+    }
     assert_eq!(ms("1970-01-01T00:00:00.000Z"), Ok(0));
-    assert_eq!(
-        ms("1970-01-01T00:00:00"),
-        Err("java.text.ParseException: Unparseable date: \"1970-01-01T00:00:00Z\"".into())
-    );
+    assert_eq!(ms("1970-01-01T00:00:01"), Ok(1_000));
     assert_eq!(
         ms("1970-01-01"),
         Err("java.text.ParseException: Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".into())

@@ -72,11 +72,11 @@ fn get_offsets(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let server = opts.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let cluster = runtime::open(server, &properties).await.map_err(failed)?;
-        let offsets = offsets(&cluster, &opts, &filter, spec).await?;
+        let (offsets, is_complete) = offsets(&cluster, &opts, &filter, spec).await?;
         for (partition, offset) in offsets {
             writeln!(out, "{}:{}:{offset}", partition.topic, partition.partition)?;
         }
-        Ok(())
+        if is_complete { Ok(()) } else { Err(Stop::quiet(1)) }
     })
 }
 
@@ -89,12 +89,13 @@ fn failed(exception: ToolException) -> Stop {
     occurred(exception.text())
 }
 
+/// Also returns whether no partition has failed.
 async fn offsets(
     cluster: &Cluster,
     opts: &ParsedOptions,
     filter: &PartitionFilter,
     spec: OffsetSpec,
-) -> Result<Vec<(TopicPartition, i64)>, Stop> {
+) -> Result<(Vec<(TopicPartition, i64)>, bool), Stop> {
     let exclude = opts.has("exclude-internal-topics");
     let all = cluster.metadata(None).await.map_err(|error| failed(error.into()))?;
     // Sorted as text, so t-10 comes before t-2.
@@ -115,7 +116,7 @@ async fn offsets(
         selected.values().map(|partition| (partition.clone(), spec)).collect();
     let response = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await;
     let mut response = response.map_err(|error| failed(error.into()))?;
-    let mut offsets = Vec::new();
+    let (mut offsets, is_complete) = (Vec::new(), response.values().all(Result::is_ok));
     for partition in selected.into_values() {
         match response.remove(&partition) {
             Some(Ok(listed)) if listed.offset >= 0 => offsets.push((partition, listed.offset)),
@@ -126,7 +127,7 @@ async fn offsets(
             _ => {}
         }
     }
-    Ok(offsets)
+    Ok((offsets, is_complete))
 }
 
 fn offset_spec(text: &str) -> Result<OffsetSpec, Stop> {

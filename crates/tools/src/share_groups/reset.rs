@@ -11,7 +11,7 @@ use ottla_protocol::ErrorCode;
 
 use super::{alter, described, offsets};
 use crate::consumer_groups::plan::{self, Offsets};
-use crate::consumer_groups::reset::{check, each, exactly, file, named, new_offsets};
+use crate::consumer_groups::reset::{check, each, exactly, named, new_offsets, plan_file};
 use crate::consumer_groups::{Failure, error_line, executed, layout};
 
 pub(super) async fn reset(cluster: &Cluster, opts: &ParsedOptions, out: &mut Out) -> Result<(), Failure> {
@@ -64,8 +64,8 @@ async fn targets(
     let mut current = Offsets::new();
     let targets = if let Some(offset) = opts.long("to-offset") {
         each(partitions, ResetTarget::Offset(offset), &current)?
-    } else if let Some(path) = opts.value("from-file") {
-        let Some(requested) = plan::from_csv(&file(path)?, &[name])?.remove(name) else { return Ok(None) };
+    } else if let Some(mut plan) = plan_file(opts, &[name.to_owned()])? {
+        let Some(requested) = plan.remove(name) else { return Ok(None) };
         exactly(requested)
     } else if let Some(text) = opts.value("to-datetime") {
         each(partitions, ResetTarget::Time(plan::date_time(text)?), &current)?

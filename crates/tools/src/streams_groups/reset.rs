@@ -22,7 +22,9 @@ pub(super) async fn reset(
 ) -> Result<(), Failure> {
     let mut done: BTreeMap<String, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     let mut has_failed = false;
-    for name in command::names(cluster, GROUP_TYPE, opts).await? {
+    let names = command::names(cluster, GROUP_TYPE, opts).await?;
+    let mut file = groups::reset::plan_file(opts, &names)?;
+    for name in names {
         let group = match described(cluster, &name).await {
             Ok((group, _)) => Some(group),
             Err(exception) if exception.class == exception::class(ErrorCode::GroupIdNotFound) => None,
@@ -38,8 +40,17 @@ pub(super) async fn reset(
             done.insert(name, Vec::new());
             continue;
         }
-        let partitions = partitions(cluster, p, opts, &name, out).await?;
-        let targets = targets(cluster, p, opts, &name, &partitions, out).await?;
+        let targets = match (partitions(cluster, p, opts, &name, out).await?, &mut file) {
+            (None, _) => None,
+            (Some(partitions), None) => Some(targets(cluster, p, opts, &name, &partitions, out).await?),
+            (Some(_), Some(file)) => from_file(cluster, &name, file.remove(&name), out).await?,
+        };
+        // A group that was not reset keeps its internal topics too.
+        let Some(targets) = targets else {
+            has_failed = true;
+            done.insert(name, Vec::new());
+            continue;
+        };
         if opts.has("execute") {
             if !targets.is_empty() {
                 groups::reset::commit(cluster, &name, &targets, Default::default()).await?;
@@ -58,34 +69,50 @@ pub(super) async fn reset(
     if has_failed { Err(Stop::quiet(1).into()) } else { Ok(()) }
 }
 
-/// Returns the partitions in the scope of the reset. The group must have committed offsets in them.
+/// Returns the partitions in the scope of the reset, or `None` if the group lacks committed offsets in them.
 async fn partitions(
     cluster: &Cluster,
     p: &Parser,
     opts: &ParsedOptions,
     name: &str,
     out: &mut Out,
-) -> Result<Vec<TopicPartition>, Failure> {
+) -> Result<Option<Vec<TopicPartition>>, Failure> {
     if opts.has("all-input-topics") {
-        return Ok(committed_inputs(cluster, name).await?.offsets.into_keys().collect());
+        return Ok(Some(committed_inputs(cluster, name).await?.offsets.into_keys().collect()));
     }
     if opts.has("input-topic") {
         let partitions = groups::reset::named(cluster, &opts.values("input-topic")).await?;
         groups::reset::check(cluster, &partitions).await?;
         let own = server::committed(cluster, name).await.map_err(rethrown)?;
         if partitions.iter().all(|at| own.offsets.contains_key(at)) {
-            return Ok(partitions);
+            return Ok(Some(partitions));
         }
         let line = format!("One or more topics are not part of the group '{name}'.");
         writeln!(out, "{}", error_line(&line))?;
-        return Ok(Vec::new());
+        return Ok(None);
     }
     if !opts.has("from-file") {
         return Err(p
             .usage("One of the reset scopes should be defined: --all-input-topics, --input-topic.")
             .into());
     }
-    Ok(Vec::new())
+    Ok(Some(Vec::new()))
+}
+
+/// Plans the offsets that the file has for the group. Returns `None` if it has none.
+async fn from_file(
+    cluster: &Cluster,
+    name: &str,
+    requested: Option<Offsets>,
+    out: &mut Out,
+) -> Result<Option<Offsets>, Failure> {
+    let Some(requested) = requested else {
+        writeln!(out, "{}", error_line(&format!("No reset plan for group {name} found.")))?;
+        return Ok(None);
+    };
+    groups::reset::new_offsets(cluster, &groups::reset::exactly(requested), &Offsets::new(), out)
+        .await
+        .map(Some)
 }
 
 async fn targets(
@@ -103,15 +130,6 @@ async fn targets(
             current = committed(cluster, &group).await?.offsets;
         }
         groups::reset::each(partitions, target, &current)?
-    } else if let Some(path) = opts.value("from-file") {
-        let mut plan = plan::from_csv(&groups::reset::file(path)?, &opts.values("group"))?;
-        match plan.remove(name) {
-            Some(requested) => groups::reset::exactly(requested),
-            None => {
-                writeln!(out, "{}", error_line(&format!("No reset plan for group {name} found.")))?;
-                BTreeMap::new()
-            }
-        }
     } else {
         let scenarios: Vec<String> = options::SCENARIOS.iter().map(|name| format!("[{name}]")).collect();
         let message = format!(

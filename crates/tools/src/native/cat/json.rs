@@ -1,7 +1,7 @@
 //! The JSON Lines format of `consume -J` and `produce -J`: `{"topic":..., "partition":..., "offset":...,
 //! "ts":..., "key":..., "payload":..., "headers":[[name, value], ...]}`. UTF-8 data is a string and a null
 //! stays null. Other data is `{"base64": ...}`, so every record survives a round trip. A record that is not known
-//! to be committed also has a `transaction` field.
+//! to be committed also has a `transaction` field. The last field, `partitions`, is the topic's partition count.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -41,6 +41,7 @@ pub(super) struct JsonRecord<'a> {
     key: Bytes<'a>,
     payload: Bytes<'a>,
     headers: Vec<(Bytes<'a>, Bytes<'a>)>,
+    partitions: i32,
 }
 
 /// A key, value or header: null, UTF-8 text, or base64-encoded binary data.
@@ -53,7 +54,11 @@ enum Bytes<'a> {
 }
 
 impl<'a> JsonRecord<'a> {
-    pub(super) fn of(record: &'a ConsumerRecord<'_>, transaction: Option<Uncommitted>) -> JsonRecord<'a> {
+    pub(super) fn of(
+        record: &'a ConsumerRecord<'_>,
+        partitions: i32,
+        transaction: Option<Uncommitted>,
+    ) -> JsonRecord<'a> {
         let headers = record.record.headers.iter();
         JsonRecord {
             topic: record.topic,
@@ -64,6 +69,7 @@ impl<'a> JsonRecord<'a> {
             key: bytes(record.record.key),
             payload: bytes(record.record.value),
             headers: headers.map(|header| (bytes(Some(header.key)), bytes(header.value))).collect(),
+            partitions,
         }
     }
 }
@@ -81,6 +87,8 @@ fn bytes(bytes: Option<&[u8]>) -> Bytes<'_> {
 pub(super) struct Read {
     pub(super) topic: Option<String>,
     pub(super) partition: Option<i32>,
+    /// The partition count of the exported topic.
+    pub(super) partitions: Option<i32>,
     /// Milliseconds since 1970.
     pub(super) timestamp: Option<i64>,
     pub(super) key: Option<Vec<u8>>,
@@ -105,10 +113,13 @@ impl Read {
             None | Some(Value::Null) => Ok(None),
             Some(found) => found.as_i64().map(Some).ok_or_else(|| format!("{name} {found}: not an integer")),
         };
-        let partition = number("partition")?.map(i32::try_from).transpose();
+        let small = |name: &str| {
+            number(name)?.map(i32::try_from).transpose().map_err(|_| format!("{name}: out of range"))
+        };
         Ok(Read {
             topic: fields.get("topic").and_then(Value::as_str).map(str::to_owned),
-            partition: partition.map_err(|_| "partition: out of range".to_owned())?.filter(|at| *at >= 0),
+            partition: small("partition")?.filter(|at| *at >= 0),
+            partitions: small("partitions")?.filter(|count| *count > 0),
             // Records in the oldest message format have the timestamp -1.
             timestamp: number("ts")?.filter(|at| *at >= 0),
             key: bytes_of("key", fields.get("key").unwrap_or(&Value::Null))?,
@@ -200,6 +211,7 @@ mod tests {
         let arguments = Read {
             topic: Some("t".to_owned()),
             partition: Some(2),
+            partitions: None,
             timestamp: Some(5),
             key: None,
             value: Some(b"v".to_vec()),

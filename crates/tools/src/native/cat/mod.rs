@@ -7,6 +7,7 @@ mod format;
 mod json;
 mod position;
 mod produce;
+mod range;
 mod transactions;
 
 use ottla_client::{Cluster, Properties, Role};

@@ -23,7 +23,7 @@ use super::format::delimiter;
 use super::{connect, no_partition};
 use crate::not_found;
 
-/// Produce one record for each line of standard input. The options follow kcat.
+/// Produce one record for each line of standard input that is not empty. The options follow kcat.
 #[derive(Debug, Parser)]
 #[command(
     after_help = "Examples:\n  seq 1000 | ottla produce -t orders\n  echo 'k1:hello' | ottla produce -t orders -K: -H source=shell\n  ottla produce -t images picture.png        send the file as one record\n  ottla produce -J orders.jsonl              restore the output of ottla consume -J\n  ottla produce -t orders --value-schema -l orders.txt   encode each line of JSON with orders-value"
@@ -39,12 +39,16 @@ pub(in super::super) struct Arguments {
     #[arg(short, long, allow_negative_numbers = true)]
     partition: Option<i32>,
     /// Read the output of ottla consume -J, keeping each record's key, value, headers, timestamp and
-    /// partition. Records that are marked as aborted or as part of an open transaction are skipped.
+    /// partition. A missing topic is created with the same partition count and unlimited retention. Records that are
+    /// marked as aborted or as part of an open transaction are skipped.
     #[arg(short = 'J', long, conflicts_with_all = ["key", "key_delimiter", "delimiter", "null", "header", "lines"])]
     json: bool,
     /// With -J, also restore the records of aborted and open transactions. They become ordinary records.
     #[arg(long, requires = "json")]
     include_uncommitted: bool,
+    /// With -J, also restore records that are older than the retention of an existing topic, which then deletes them.
+    #[arg(long, requires = "json")]
+    include_expired: bool,
     /// Use this key for every record.
     #[arg(short, long)]
     key: Option<String>,
@@ -120,9 +124,10 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
         waiting: VecDeque::new(),
         failed: 0,
         skipped: restore::Skipped::default(),
-        topics: BTreeMap::new(),
+        destinations: BTreeMap::new(),
     };
-    if let Some(topic) = &arguments.topic {
+    if let Some(topic) = arguments.topic.as_ref().filter(|_| !arguments.json) {
+        sender.is_missing(topic).await?;
         sender.partitions_of(topic).await?;
     }
     let read = sender.read().await;
@@ -164,15 +169,6 @@ fn skip_bom(mut input: impl Read, source: &str, is_text: bool) -> Result<impl Bu
     }
 }
 
-/// Cached state of a destination topic.
-struct Topic {
-    partitions: i32,
-    /// Whether this run auto-created the topic.
-    is_new: bool,
-    /// Whether the user has been warned that the restored records had more partitions than the topic.
-    warned_too_few_partitions: bool,
-}
-
 struct Sender<'a> {
     arguments: &'a Arguments,
     cluster: &'a Cluster,
@@ -183,7 +179,7 @@ struct Sender<'a> {
     waiting: VecDeque<ottla_client::Sent>,
     failed: u64,
     skipped: restore::Skipped,
-    topics: BTreeMap<String, Topic>,
+    destinations: BTreeMap<String, restore::Destination>,
 }
 
 impl Sender<'_> {
@@ -222,21 +218,23 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Returns the topic's partition count, waiting for auto-creation if needed. Fails if `-p` is out of
-    /// range.
-    async fn partitions_of(&mut self, topic: &str) -> Result<i32, String> {
-        if let Some(known) = self.topics.get(topic) {
-            return Ok(known.partitions);
-        }
+    /// Returns whether the topic does not exist, and then names a similar one.
+    async fn is_missing(&self, topic: &str) -> Result<bool, String> {
         let metadata = self.cluster.metadata(Some(&[topic])).await.map_err(|error| error.to_string())?;
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        let is_new = metadata.topics.iter().any(|found| found.error_code == unknown);
-        if is_new {
+        let is_missing = metadata.topics.iter().any(|found| found.error_code == unknown);
+        if is_missing {
             let hint = not_found::hint(topic, &not_found::topics(self.cluster).await);
             if !hint.is_empty() {
                 eprintln!("{topic}: the topic did not exist{hint}");
             }
         }
+        Ok(is_missing)
+    }
+
+    /// Returns the topic's partition count, waiting for auto-creation if needed. Fails if `-p` is out of
+    /// range.
+    async fn partitions_of(&self, topic: &str) -> Result<i32, String> {
         let count = match timeout(TOPIC_CREATION_TIMEOUT, self.producer.partitions_of(topic)).await {
             Ok(count) => count.map_err(|error| error.to_string())?,
             Err(_) => {
@@ -249,8 +247,6 @@ impl Sender<'_> {
         if let Some(partition) = self.arguments.partition.filter(|partition| *partition >= count) {
             return Err(no_partition(topic, partition, count));
         }
-        self.topics
-            .insert(topic.to_owned(), Topic { partitions: count, is_new, warned_too_few_partitions: false });
         Ok(count)
     }
 
@@ -280,7 +276,10 @@ impl Sender<'_> {
             if self.arguments.delimiter.is_none() {
                 record = record.strip_suffix(b"\r").unwrap_or(record);
             }
-            self.send(record, separator).await?;
+            // With -Z and -k, an empty line is that key's tombstone.
+            if !record.is_empty() || self.arguments.null && self.arguments.key.is_some() {
+                self.send(record, separator).await?;
+            }
         }
         Ok(())
     }

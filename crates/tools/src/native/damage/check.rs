@@ -128,6 +128,23 @@ async fn check(arguments: &Arguments) -> Result<ExitCode, String> {
             );
         }
     }
+    if arguments.topic.is_empty() {
+        let admin = ottla_admin::Admin::new(&cluster);
+        let hidden = admin.hidden_topics().await?;
+        // An empty cluster would say that a topic does not exist.
+        let any = ["ottla-check".to_owned()].into();
+        let has_none = all.is_empty() && !admin.denied_topics(&any).await?.is_empty();
+        if has_none || !hidden.is_empty() {
+            let what = if has_none {
+                "any topic".to_owned()
+            } else {
+                format!("{} topic(s), which were not checked", hidden.len())
+            };
+            return Err(format!(
+                "this user may not describe {what}\n    next: allow it DESCRIBE on all topics, or choose some with -t"
+            ));
+        }
+    }
     Ok(ExitCode::from(u8::from(failed > 0)))
 }
 
