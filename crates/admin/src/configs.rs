@@ -75,7 +75,7 @@ impl Admin {
         self.describe_each(self.node, ConfigResourceType::Topic, topics, keys).await
     }
 
-    async fn describe_each(
+    pub(crate) async fn describe_each(
         &self,
         node: Option<i32>,
         kind: ConfigResourceType,

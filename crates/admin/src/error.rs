@@ -78,7 +78,8 @@ impl Error {
         Error(Repr::Rejected(code, message))
     }
 
-    pub(crate) fn failed(message: String) -> Error {
+    #[doc(hidden)]
+    pub fn failed(message: String) -> Error {
         Error(Repr::Failed(message))
     }
 

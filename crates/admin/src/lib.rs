@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 
+#[doc(hidden)]
+pub mod access;
 pub mod acl;
 pub mod backups;
 pub mod capture;

@@ -1,6 +1,6 @@
 //! A backup in a store: its descriptor, the ends of its chain of manifests, and reads of single objects.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::format::manifest::{DataRef, Descriptor, Floor, Manifest};
 use crate::format::names::{DESCRIPTOR, FLOORS, MANIFESTS, MAX_NUMBER, Name, RECEIPTS};
 use crate::format::state::State;
 use crate::task::Task;
-use crate::walk::{Entries, READS_AHEAD};
+use crate::walk::{DataRefs, Entries, READS_AHEAD};
 use crate::{Error, ErrorKind, Gap, Key, LeftOut, OldHistory, Result, format_time};
 
 const MAX_CHECKPOINT_INTERVAL: u64 = 4096;
@@ -318,6 +318,54 @@ impl Backup {
         found.ok_or_else(|| {
             Error::refused("the backup has no restore point yet; let ottla backup run catch up")
         })
+    }
+
+    /// Returns the time of the last point of which the store lists every object. A replica of a bucket gets them in any order.
+    pub(crate) async fn last_complete_point(&self) -> Result<Option<i64>> {
+        let (mut data, mut manifests) = (BTreeSet::new(), BTreeSet::new());
+        each_object(&self.objects, "", |name, _| match Name::parse(name) {
+            Some(Name::Data(id)) => _ = data.insert(id),
+            Some(Name::Manifest(number)) => _ = manifests.insert(number),
+            _ => {}
+        })
+        .await?;
+        let mut last = None;
+        let walk = async {
+            let mut of_floor = DataRefs::before(self, 0);
+            while let Some(object) = of_floor.next().await? {
+                if !data.contains(&object.id) {
+                    return Ok(());
+                }
+            }
+            // A point's state is that of a checkpoint or the floor, and of the manifests since.
+            let (mut entries, mut has_state) = (Entries::new(self, 0..self.end), true);
+            while let Some(entry) =
+                entries.next().await?.filter(|it| it.data.iter().all(|it| data.contains(&it.id)))
+            {
+                has_state =
+                    (has_state || self.is_checkpoint(entry.number)) && manifests.contains(&entry.number);
+                last = entry.point_ms.filter(|_| has_state).or(last);
+            }
+            Ok::<_, Error>(())
+        };
+        match walk.await {
+            Err(error) if !error.is_damage() => Err(error),
+            _ => Ok(last),
+        }
+    }
+
+    /// Adds the last complete point to the error of a missing object.
+    pub(crate) async fn with_complete_point(&self, error: Error) -> Error {
+        if error.kind() != ErrorKind::Missing {
+            return error;
+        }
+        match self.last_complete_point().await {
+            Ok(Some(time_ms)) => error.if_damage(&format!(
+                "the last point that has all its objects is --at {}",
+                format_time(time_ms)
+            )),
+            _ => error,
+        }
     }
 
     /// Returns the state after the manifests whose numbers are below `end`.

@@ -141,13 +141,19 @@ impl SavedPoint {
             }
             self.left_out.insert(name.clone(), LeftOut { topic: name, why, point_ms });
         }
-        for (key @ (_, topic), offsets) in &last.offsets {
-            let has_topic = self
-                .topics
-                .get(topic)
-                .is_some_and(|own| Some(&own.id) == last.topics.get(topic).map(|it| &it.id));
-            if has_topic && (may_lack_groups || self.left_out.contains_key(topic)) {
-                self.offsets.entry(key.clone()).or_insert_with(|| offsets.clone());
+        let may_lack_shares = self.head.as_ref().is_some_and(|head| head.shares_problem.is_some());
+        for (own, earlier, may_lack) in [
+            (&mut self.offsets, &last.offsets, may_lack_groups),
+            (&mut self.shares, &last.shares, may_lack_shares),
+        ] {
+            for (key @ (_, topic), offsets) in earlier {
+                let has_topic = self
+                    .topics
+                    .get(topic)
+                    .is_some_and(|own| Some(&own.id) == last.topics.get(topic).map(|it| &it.id));
+                if has_topic && (may_lack || self.left_out.contains_key(topic)) {
+                    own.entry(key.clone()).or_insert_with(|| offsets.clone());
+                }
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::format::names::{DataId, Name, Origin};
 use crate::format::state::Changes;
 use crate::task::Task;
 use crate::walk::{Ahead, DataSet, READS_AHEAD, own_entries};
-use crate::{Backup, Error, Gap, Result};
+use crate::{Backup, Error, ErrorKind, Gap, Result};
 
 /// After this many problems, the check stops.
 const MAX_PROBLEMS: usize = 1_000;
@@ -36,6 +36,8 @@ pub struct Verified {
     pub points: u64,
     /// The time of the last one, in milliseconds since the Unix epoch.
     pub last_point_ms: Option<i64>,
+    /// If objects are missing, the time of the last point that needs none of them.
+    pub last_complete_point_ms: Option<i64>,
     /// The number of objects.
     pub objects: u64,
     /// Their size.
@@ -60,6 +62,7 @@ struct Check<'a> {
     jumps: HashMap<u64, Option<Jump>>,
     /// The topics that are compacted in a point so far.
     compacted: HashSet<String>,
+    lacks_objects: bool,
 }
 
 impl Backup {
@@ -72,12 +75,16 @@ impl Backup {
             copies: HashMap::new(),
             jumps: HashMap::new(),
             compacted: HashSet::new(),
+            lacks_objects: false,
         };
         check.data_objects().await?;
         check.manifests().await?;
         check.other_objects().await?;
         if !check.result.problems.is_empty() && self.was_pruned().await? {
             return Err(Error::refused("the backup was pruned during the check; verify it again"));
+        }
+        if check.lacks_objects {
+            check.result.last_complete_point_ms = self.last_complete_point().await?;
         }
         Ok(check.result)
     }
@@ -118,6 +125,7 @@ impl Check<'_> {
     fn checked<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Err(error) if error.is_damage() => {
+                self.lacks_objects |= error.kind() == ErrorKind::Missing;
                 let problem = error.to_string();
                 if self.goes_on() && !self.result.problems.contains(&problem) {
                     self.result.problems.push(problem);

@@ -118,9 +118,35 @@ pub struct Point {
     /// be missing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<String, String>,
+    /// The start offsets of the share groups, which were read before the point began.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shares: GroupOffsets,
+    /// Why share groups may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares_problem: Option<String>,
 }
 
 impl Point {
+    /// Returns those of the offsets that are in this point's partitions, none of them beyond its partition's end.
+    pub fn clamp(&self, groups: &GroupOffsets) -> GroupOffsets {
+        let mut clamped = GroupOffsets::new();
+        for (group, topics) in groups {
+            for (topic, partitions) in topics {
+                for (index, found) in partitions {
+                    let Some(cut) = self.partition(topic, *index) else { continue };
+                    let offset = GroupOffset { offset: found.offset.min(cut.end_offset), ..found.clone() };
+                    clamped
+                        .entry(group.clone())
+                        .or_default()
+                        .entry(topic.clone())
+                        .or_default()
+                        .insert(*index, offset);
+                }
+            }
+        }
+        clamped
+    }
+
     /// Returns the point of one partition.
     pub fn partition(&self, topic: &str, index: i32) -> Option<&PartitionPoint> {
         self.topics.get(topic)?.partitions.get(usize::try_from(index).ok()?)
@@ -135,10 +161,15 @@ impl Point {
         ) -> BTreeMap<String, T> {
             topics.iter().filter_map(|(name, value)| Some((rename(name)?, value.clone()))).collect()
         }
-        let groups = self.groups.iter().map(|(group, topics)| (group.clone(), map(topics, &rename)));
+        let of_groups = |groups: &GroupOffsets| {
+            let groups = groups.iter().map(|(group, topics)| (group.clone(), map(topics, &rename)));
+            groups.filter(|(_, topics)| !topics.is_empty()).collect()
+        };
         Point {
             topics: map(&self.topics, &rename),
-            groups: groups.filter(|(_, topics)| !topics.is_empty()).collect(),
+            groups: of_groups(&self.groups),
+            shares: of_groups(&self.shares),
+            shares_problem: self.shares_problem.clone(),
             left_out: map(&self.left_out, &rename),
             ..*self
         }
@@ -160,6 +191,14 @@ impl Point {
                 if is_missing || !self.topics.contains_key(name) {
                     self.groups.entry(group.clone()).or_default().insert(name.clone(), offsets.clone());
                 }
+            }
+        }
+        for (group, topics) in &earlier.shares {
+            let is_missing = self.shares_problem.is_some() && !self.shares.contains_key(group);
+            for (name, offsets) in
+                topics.iter().filter(|(name, _)| is_missing || !self.topics.contains_key(*name))
+            {
+                self.shares.entry(group.clone()).or_default().insert(name.clone(), offsets.clone());
             }
         }
         for (name, topic) in &earlier.topics {

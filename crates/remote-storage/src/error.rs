@@ -44,6 +44,7 @@ pub struct Error {
     fault: Fault,
     is_retryable: bool,
     is_full: bool,
+    is_response: bool,
     message: Arc<str>,
     key: Option<Arc<str>>,
 }
@@ -54,7 +55,15 @@ impl Error {
     pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Error {
         let is_retryable = kind == ErrorKind::Unavailable;
         let fault = if is_retryable { Fault::Outage } else { Fault::Refusal };
-        Error { kind, fault, is_retryable, is_full: false, message: message.to_string().into(), key: None }
+        Error {
+            kind,
+            fault,
+            is_retryable,
+            is_full: false,
+            is_response: false,
+            message: message.to_string().into(),
+            key: None,
+        }
     }
 
     /// Creates the error of a write to a store that has no free space, or has reached its quota.
@@ -85,6 +94,15 @@ impl Error {
     /// Returns whether the same request may succeed within seconds.
     pub(crate) fn is_retryable(&self) -> bool {
         self.is_retryable
+    }
+
+    /// Returns whether the store has responded with an HTTP status.
+    pub(crate) fn is_response(&self) -> bool {
+        self.is_response
+    }
+
+    pub(crate) fn with_status(self, status: Option<u16>) -> Error {
+        Error { is_response: status.is_some(), ..self }
     }
 
     /// Marks the error as one that an immediate retry does not resolve.

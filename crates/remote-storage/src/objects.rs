@@ -12,13 +12,14 @@ use tokio::runtime::Handle;
 
 use crate::config::URL_KEY;
 use crate::config::backend::Backend;
-use crate::store::client::{Client, blocking};
-use crate::store::folder::{convert, create_dirs};
+use crate::store::client::{Client, Use, blocking};
+use crate::store::folder::{Modes, convert, create_dirs};
 use crate::store::retry::Retries;
 use crate::{ConfigError, Error, ListPage, StorageConfig};
 
 /// The objects below the prefix of a [`StorageConfig`], with its credentials, timeouts and retries. Names are relative to the
-/// prefix. The storage class applies to the names that end with `.log`.
+/// prefix. The storage class applies to the names that end with `.log`. Once the store has responded, every request outlasts an
+/// outage of a minute. Other users of the machine cannot read a folder's objects.
 #[derive(Clone)]
 pub struct Objects(Arc<Client>);
 
@@ -54,7 +55,7 @@ impl StorageConfig {
 impl Objects {
     /// Creates the handle without any I/O. Blocking work runs on `runtime`.
     pub fn new(config: StorageConfig, runtime: Handle) -> Objects {
-        Objects(Arc::new(Client::new(config, "", runtime)))
+        Objects(Arc::new(Client::with_use(config, "", runtime, Use::Backup)))
     }
 
     /// Returns the URL of the prefix, with a trailing slash. It contains no secret.
@@ -109,7 +110,8 @@ impl Objects {
             return Ok(Lock::Unsupported);
         };
         let locked = blocking(&self.0.runtime, move || {
-            let folder = create_dirs(&root).and_then(|()| File::open(&root)).map_err(convert)?;
+            let folder =
+                create_dirs(&root, Modes::PRIVATE.root).and_then(|()| File::open(&root)).map_err(convert)?;
             Ok(match folder.try_lock() {
                 Ok(()) => Lock::Held(folder),
                 Err(TryLockError::WouldBlock) => Lock::Busy,

@@ -4,6 +4,7 @@ mod metrics;
 mod node;
 pub mod recovery;
 pub mod report;
+pub mod scram;
 
 pub use metrics::{
     Family, HistogramSample, HistogramSink, MetricSample, MetricSink, MetricType, bool_gauge, counter, gauge,

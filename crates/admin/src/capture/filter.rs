@@ -10,6 +10,17 @@ use crate::{Error, Result};
 /// Topics whose records have a meaning only in their own cluster.
 const NEVER: [&str; 5] =
     [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state", "__remote_log_metadata", "__cluster_metadata"];
+/// The prefixes of the topics that other brokers and their operators keep for themselves. Only a pattern selects them.
+const INTERNAL_PREFIXES: [&str; 8] = [
+    "__amazon_msk",
+    "__auto_balancer",
+    "__automq",
+    "__confluent",
+    "__CruiseControl",
+    "__KafkaCruiseControl",
+    "__redpanda",
+    "__strimzi",
+];
 const MIRROR_PREFIX: &str = "__ottla_mirror.";
 
 /// A regular expression, with its text.
@@ -26,7 +37,7 @@ pub struct TopicFilter {
 
 impl TopicFilter {
     /// Selects the names that match one of the comma-separated Java regular expressions of `include` as a whole, and none of
-    /// `exclude`. Without `include`, it selects the names that do not begin with `__`.
+    /// `exclude`. Without `include`, it selects all but the internal topics of other products.
     pub fn new(include: Option<&str>, exclude: Option<&str>) -> Result<TopicFilter> {
         let include = include.map(compile).transpose()?;
         if include.as_ref().is_some_and(Vec::is_empty) {
@@ -55,7 +66,10 @@ impl TopicFilter {
             && !name.starts_with(MIRROR_PREFIX)
             && !self.never.contains(name)
             && (self.always.as_deref() == Some(name)
-                || self.include.as_deref().map_or(!name.starts_with("__"), |it| any(it, true))
+                || self
+                    .include
+                    .as_deref()
+                    .map_or(!INTERNAL_PREFIXES.iter().any(|it| name.starts_with(it)), |it| any(it, true))
                     && !any(&self.exclude, false))
     }
 
@@ -95,15 +109,25 @@ mod tests {
 
     fn selected(include: Option<&str>, exclude: Option<&str>) -> Vec<&'static str> {
         let filter = TopicFilter::new(include, exclude).unwrap();
-        let names = ["a", "aa", "aaa", "b", "_schemas", "__own", OFFSETS_TOPIC, "__ottla_mirror.dr"];
+        let names = [
+            "a",
+            "aa",
+            "aaa",
+            "b",
+            "_schemas",
+            "__own",
+            "__strimzi_canary",
+            OFFSETS_TOPIC,
+            "__ottla_mirror.dr",
+        ];
         names.into_iter().filter(|name| filter.matches(name)).collect()
     }
 
     #[test]
     fn patterns_match_whole_names() {
-        assert_eq!(selected(None, None), ["a", "aa", "aaa", "b", "_schemas"]);
+        assert_eq!(selected(None, None), ["a", "aa", "aaa", "b", "_schemas", "__own"]);
         assert_eq!(selected(Some("a{1,2}, b"), None), ["a", "aa", "b"]);
-        assert_eq!(selected(Some(".*"), Some("a+,b")), ["_schemas", "__own"]);
+        assert_eq!(selected(Some(".*"), Some("a+,b")), ["_schemas", "__own", "__strimzi_canary"]);
         assert!(TopicFilter::new(Some("a"), Some("_.*")).unwrap().with_topic("_schemas").matches("_schemas"));
     }
 

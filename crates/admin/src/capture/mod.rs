@@ -17,6 +17,7 @@ mod groups;
 mod readings;
 mod session;
 mod shared;
+mod shares;
 mod state;
 mod surveyor;
 mod watcher;
@@ -148,6 +149,7 @@ pub enum CaptureEvent {
 /// broker's share of that amount exceed it.
 pub struct Capture {
     shared: Arc<Shared>,
+    shares: shares::Shares,
     tasks: TaskSet<()>,
 }
 
@@ -165,8 +167,10 @@ impl Capture {
         tasks.spawn(watcher::run(shared.clone(), options.topics));
         tasks.spawn(fetcher::run_all(shared.clone(), options.fetch_interval));
         let schemas_topic = options.awaits_schemas.then_some(options.schemas_topic);
-        tasks.spawn(surveyor::run(shared.clone(), options.point_interval, schemas_topic));
-        Capture { shared, tasks }
+        let shares = shares::Shares::default();
+        tasks.spawn(shares.clone().poll(crate::Admin::new(cluster)));
+        tasks.spawn(surveyor::run(shared.clone(), shares.clone(), options.point_interval, schemas_topic));
+        Capture { shared, shares, tasks }
     }
 
     /// Returns the next event. It is cancel safe. Failures are retried for ever and show in [`Capture::obstacle`], apart from
@@ -175,7 +179,7 @@ impl Capture {
     pub async fn next(&mut self) -> Result<CaptureEvent> {
         // The fetchers must run while the caller drains a long queue.
         tokio::task::coop::consume_budget().await;
-        let event = tokio::select! {
+        let mut event = tokio::select! {
             biased;
             event = self.shared.take(|state| state.events.pop()) => event,
             ended = self.tasks.join_next() => match ended {
@@ -184,6 +188,9 @@ impl Capture {
             },
         };
         self.shared.wake();
+        if let Ok(CaptureEvent::Point(point)) = &mut event {
+            self.shares.add_to(point);
+        }
         event
     }
 

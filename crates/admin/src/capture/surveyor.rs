@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::groups;
 use super::readings::{EARLIEST, LATEST, Step, SurveyError};
 use super::shared::Shared;
+use super::shares::Shares;
 use super::state::Plan;
 use crate::links::Brokers;
 
@@ -32,6 +33,7 @@ type Attempt<T> = Result<T, SurveyError>;
 
 struct Surveyor {
     shared: Arc<Shared>,
+    shares: Shares,
     brokers: Brokers,
     /// The groups that had offsets in the last survey with hidden coordinators.
     groups: Vec<String>,
@@ -40,10 +42,21 @@ struct Surveyor {
     schemas_topic: Option<String>,
 }
 
-pub(super) async fn run(shared: Arc<Shared>, interval: Duration, schemas_topic: Option<String>) {
+pub(super) async fn run(
+    shared: Arc<Shared>,
+    shares: Shares,
+    interval: Duration,
+    schemas_topic: Option<String>,
+) {
     let brokers = Brokers::new(&shared.cluster);
-    let mut surveyor =
-        Surveyor { shared: shared.clone(), brokers, groups: Vec::new(), has_warned: false, schemas_topic };
+    let mut surveyor = Surveyor {
+        shared: shared.clone(),
+        shares,
+        brokers,
+        groups: Vec::new(),
+        has_warned: false,
+        schemas_topic,
+    };
     let mut random = Random::new(Uuid::new_v4().as_u128() as u64);
     loop {
         let (plan, nodes) = shared.take(|state| Some((state.plan()?, state.nodes.clone()))).await;
@@ -83,6 +96,7 @@ pub(super) async fn run(shared: Arc<Shared>, interval: Duration, schemas_topic: 
 impl Surveyor {
     async fn survey(&mut self, plan: &Plan) -> Attempt<()> {
         let mut ends = vec![Ends::default(); plan.partitions.len()];
+        let shares = self.shares.latest().await;
         let groups = match plan.hidden {
             None => self.read_logs(plan, &mut ends).await.map(|()| None)?,
             Some(_) => Some(self.read_hidden(plan, &mut ends).await?),
@@ -95,6 +109,7 @@ impl Surveyor {
         }
         let refresh = self.shared.update(|state| state.request_refresh());
         self.shared.until(|state| state.refreshes_done >= refresh).await;
+        self.shares.note_survey(time_ms, shares);
         let is_valid = self.shared.update(|state| {
             state.add_survey(plan, &ends, groups, time_ms);
             state.is_valid(plan)

@@ -18,6 +18,7 @@ mod plan;
 mod prepare;
 mod produce;
 mod routes;
+mod shares;
 
 use std::collections::BTreeMap;
 use std::fmt;

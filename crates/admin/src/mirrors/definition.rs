@@ -45,6 +45,9 @@ pub(super) struct Target {
     /// Whether the groups' offsets in those topics are only in the failback's files.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) offsets_pending: bool,
+    /// Whether the ACLs and SCRAM users are left to the operator.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) no_acls: bool,
     /// Set once a promotion has begun to add ACLs: the topics that had the same ACL before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) denied_before: Option<Vec<String>>,

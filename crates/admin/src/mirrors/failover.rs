@@ -106,7 +106,12 @@ impl Admin {
     ) -> Result<Vec<String>> {
         let filter = selection.filter()?;
         let request = selection.request(options, false);
-        let release = self.release_mirror(&self.mirror(name).await?, request, limit, progress).await?;
+        let mirror = self.mirror(name).await?;
+        let status = mirror.status().await?;
+        if status.release_offset.is_none() {
+            plan::check_complete(&status, options)?;
+        }
+        let release = self.release_mirror(&mirror, request, limit, progress).await?;
         Ok(release.at.copies.into_keys().filter(|name| filter.matches(name)).collect())
     }
 

@@ -41,7 +41,7 @@ pub(super) fn is_transient(error: &Error) -> bool {
         .map_or(error.kind() == crate::ErrorKind::Request, |(code, _)| exception::retriable(code))
 }
 
-pub(super) async fn retried<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+pub(crate) async fn retried<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
     let until = Instant::now() + RETRY_TIMEOUT;
     loop {
         match attempt().await {

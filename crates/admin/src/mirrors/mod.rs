@@ -73,6 +73,8 @@ pub struct NewMirror {
     pub exclude: Option<String>,
     /// The limit in bytes per second.
     pub throttle: Option<u64>,
+    /// Whether to copy no ACLs and no SCRAM users, so that the destination's own decide who may read the copies.
+    pub no_acls: bool,
 }
 
 /// An existing mirror.
@@ -270,7 +272,8 @@ impl Admin {
         let replicas = self.cluster.describe_listed(false).await?.brokers.len().clamp(1, 3);
         // A failback resumes its mirror once the tails are removed.
         let (source_cluster, paused) = (mirror.source_cluster_id.clone(), current_at_ms.is_some());
-        let target = Target { paused, source_cluster, current_at_ms, ..Target::default() };
+        let target =
+            Target { paused, source_cluster, current_at_ms, no_acls: mirror.no_acls, ..Target::default() };
         let text = |value: &dyn ToString| Some(value.to_string());
         let configs = [
             ("cleanup.policy", text(&"compact")),

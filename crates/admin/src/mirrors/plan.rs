@@ -58,6 +58,8 @@ pub struct FailoverPlan {
     pub remaining: Vec<String>,
     /// The warnings of the mirror's status.
     pub warnings: Vec<String>,
+    /// Those of them for which a failover needs [`ReleaseOptions::allow_incomplete`].
+    pub omissions: Vec<String>,
 }
 
 impl FailoverPlan {
@@ -76,6 +78,7 @@ impl FailoverPlan {
             offline: scope.offline,
             remaining: scope.remaining,
             warnings: status.warnings.clone(),
+            omissions: status.omissions.values().cloned().collect(),
         }
     }
 
@@ -83,6 +86,18 @@ impl FailoverPlan {
     pub fn check_groups(&self, options: ReleaseOptions) -> Result<()> {
         Ok(release::check_groups(&self.active_groups, options)?)
     }
+}
+
+/// Fails if the copy lacks something that the operator has not accepted.
+pub(super) fn check_complete(status: &Status, options: ReleaseOptions) -> Result<()> {
+    if status.omissions.is_empty() || options.allow_incomplete {
+        return Ok(());
+    }
+    let omissions: Vec<&str> = status.omissions.values().map(String::as_str).collect();
+    Err(Error::failed(format!(
+        "nothing was released, because {}\n    next: correct that while the source is there, or add --allow-incomplete",
+        omissions.join("\n    and ")
+    )))
 }
 
 /// The plan of a release, with what it was made from.
@@ -127,6 +142,10 @@ impl Planner<'_> {
             Err(refusal) => return Ok(Err(refusal.into())),
         };
         plan.active_groups = self.destination.active_groups(&plan.at.point).await?;
+        if let Some(recorded) = self.recorded {
+            let shares = plan.at.point.clamp(&recorded.point.shares);
+            plan.active_groups.extend(retried(|| self.admin.active_share_groups(&shares)).await?);
+        }
         let local = retried(|| groups::authorized(self.admin));
         let local = match plan.removes_records() {
             true => local.await?,

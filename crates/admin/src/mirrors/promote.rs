@@ -59,7 +59,7 @@ struct Source {
     selected: TopicFilter,
 }
 
-fn denial(topic: &str) -> (ResourcePattern, Entry) {
+pub(super) fn denial(topic: &str) -> (ResourcePattern, Entry) {
     let (principal, host) = ("User:*".to_owned(), "*".to_owned());
     (
         ResourcePattern { resource: Resource::Topic, name: topic.to_owned(), pattern: Pattern::Literal },
@@ -219,12 +219,12 @@ fn uncovered(point: &Point, ends: &Offsets, groups: &[Group]) -> Option<String> 
             return Some(format!("the last point lacks records of {at}"));
         }
     }
-    for group in groups.iter().filter(|group| !group.is_share) {
+    for group in groups {
         for (id, offset) in &group.offsets {
             let at = &groups::topic_partition(id);
             let Some(end) = ends.get(at) else { continue };
-            let copied =
-                point.groups.get(&group.id).and_then(|topics| topics.get(&*at.topic)?.get(&at.partition));
+            let copied = if group.is_share { &point.shares } else { &point.groups };
+            let copied = copied.get(&group.id).and_then(|topics| topics.get(&*at.topic)?.get(&at.partition));
             if copied.is_none_or(|copied| copied.offset < *offset.min(end)) {
                 return Some(format!("the last point lacks the offset of the group {} in {at}", group.id));
             }
@@ -268,7 +268,9 @@ impl Admin {
         limit: Duration,
         progress: Progress<'_>,
     ) -> Result<Promotion> {
-        self.promote_of(name, &Selection::default(), source, skip_active_groups, limit, progress).await
+        let mut options = ReleaseOptions::default();
+        options.skip_active_groups = skip_active_groups;
+        self.promote_of(name, &Selection::default(), source, options, limit, progress).await
     }
 
     /// Like [`Admin::promote`], for some of the topics. The mirror goes on with the others.
@@ -277,13 +279,11 @@ impl Admin {
         name: &str,
         selection: &Selection,
         source: &Cluster,
-        skip_active_groups: bool,
+        options: ReleaseOptions,
         limit: Duration,
         progress: Progress<'_>,
     ) -> Result<Promotion> {
         let until = Instant::now() + limit;
-        let mut options = ReleaseOptions::default();
-        options.skip_active_groups = skip_active_groups;
         let mut mirror = self.mirror(name).await?;
         let status = mirror.status().await?;
         let mut source = Source::of(&mirror, &status, source, selection).await?;
@@ -350,8 +350,19 @@ impl Admin {
                 "the mirror {name} is paused\n    next: ottla mirror resume {name}"
             )));
         }
-        let status = mirror.wait_for_point(limit, progress).await?;
+        // If the broker's clock is behind, only the second new round is known to have begun after this call.
+        let began_ms = ottla_base::clock::now_ms();
+        let mut rounds = BTreeSet::from([mirror.status().await?.access_ms]);
+        mirror.wait_for_point(limit, progress).await?;
+        let status = mirror
+            .wait(limit, "compared its ACLs with the source's", |status| {
+                rounds.insert(status.access_ms);
+                Ok((status.access_ms.is_none_or(|at| at > began_ms) || rounds.len() > 2)
+                    .then(|| status.clone()))
+            })
+            .await?;
         check_topics(&status, source)?;
+        super::plan::check_complete(&status, options)?;
         let Some(mut planned) = self.plan_release(mirror, &status, selection, options).await? else {
             return Ok(());
         };
@@ -362,7 +373,9 @@ impl Admin {
         }
         // The destination's own groups may be beyond this point, but a promotion ends at a later one.
         let plan = &mut planned.plan;
-        plan.active_groups.retain(|group| plan.at.point.groups.contains_key(group));
+        let shares = mirror.point(&status).await?.unwrap_or_default().point.shares;
+        plan.active_groups
+            .retain(|group| plan.at.point.groups.contains_key(group) || shares.contains_key(group));
         Ok(check_groups(&plan.active_groups, options)?)
     }
 

@@ -1,5 +1,7 @@
 //! The records of a mirror's topic. `docs/formats/mirror.md` describes them.
 
+use std::collections::BTreeSet;
+
 pub(super) use ottla_import::mirror::records::{RecordedPoint, Release, State, Status, TopicStatus};
 use ottla_records::{Batch, BatchBuilder, Compression, Decompressor, NewRecord};
 use ottla_status::recovery::{MirrorStatus, MirroredTopic};
@@ -7,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::definition::Definition;
+use crate::access::Acl;
 use crate::{Error, Result};
 
 const VERSION: u32 = 1;
@@ -30,6 +33,20 @@ impl Record for Status {
 
 impl Record for RecordedPoint {
     const KEY: &'static str = "point";
+}
+
+/// What a mirror has created at the destination, or is about to, and may therefore change and delete.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Created {
+    pub(super) acls: BTreeSet<Acl>,
+    /// The SCRAM users.
+    pub(super) users: BTreeSet<String>,
+    /// The groups whose settings it has set.
+    pub(super) groups: BTreeSet<String>,
+}
+
+impl Record for Created {
+    const KEY: &'static str = "access";
 }
 
 impl Record for Release {

@@ -10,13 +10,13 @@ use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use tokio::time::timeout;
 
-use super::groups;
+use super::{NewMirror, groups};
 use crate::acl::Operation;
 use crate::capture::{TopicFilter, without_coordinators};
 use crate::import::Destination;
 use crate::links::by_name;
 use crate::schemas::{self, SchemaIds};
-use crate::{Admin, GroupType, Result};
+use crate::{Admin, Error, GroupType, Result};
 
 /// The time for each check of a new mirror.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -140,6 +140,30 @@ async fn group_warning(
 }
 
 impl Admin {
+    /// Completes a new mirror of `source`: adds the registry's topic to its patterns, unless that is excluded or exists here. Fails
+    /// if nothing here would protect the copies of topics that the source protects.
+    pub async fn complete_mirror(&self, source: &Cluster, mirror: &mut NewMirror) -> Result<()> {
+        let is_protected = match Admin::new(source).all_acls().await {
+            Ok(acls) => acls.is_some(),
+            Err(error) => error.is(ErrorCode::ClusterAuthorizationFailed),
+        };
+        if is_protected && !mirror.no_acls && matches!(self.all_acls().await, Ok(None)) {
+            return Err(Error::failed(
+                "the source has ACLs, but this cluster has no authorizer, so everyone could read the copies\n    next: set \
+                 authorizer.class.name here, or add --no-acls"
+                    .to_owned(),
+            ));
+        }
+        let Some(patterns) = &mut mirror.topics else { return Ok(()) };
+        let Some(topic) = schemas::find_topic(source).await? else { return Ok(()) };
+        let selects =
+            |include| TopicFilter::new(Some(include), mirror.exclude.as_deref()).map(|it| it.matches(&topic));
+        if !selects(patterns)? && selects(".*")? && self.topic_index().await?.partitions(&topic).is_none() {
+            *patterns += &format!(",{}", topic.replace('.', "\\."));
+        }
+        Ok(())
+    }
+
     /// Returns a sentence for everything that a mirror of these topics would lack: schemas, topics and groups that the principal
     /// of `source` may not read, and groups that have members in this cluster. A check that fails is left to the mirror's status.
     pub async fn review_mirror(&self, source: &Cluster, topics: &TopicFilter) -> Vec<String> {

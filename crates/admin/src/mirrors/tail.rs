@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use ottla_records::Entry;
@@ -53,7 +54,9 @@ impl Draft {
         fs::create_dir_all(dir)?;
         // The failbacks of several mirrors may share the directory.
         let path = dir.join(format!("{}.partial", Uuid::new_v4()));
-        Ok(Draft { file: File::create_new(&path)?, path, size: 0, hasher: DefaultHasher::new() })
+        // No ACL protects these records.
+        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        Ok(Draft { file, path, size: 0, hasher: DefaultHasher::new() })
     }
 
     fn write(&mut self, batches: &[u8]) -> io::Result<()> {

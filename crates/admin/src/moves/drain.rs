@@ -62,6 +62,14 @@ impl Plan {
         drain: &Drain,
         observer: &mut dyn Observer,
     ) -> Result<Plan, String> {
+        let hidden = crate::Admin::new(cluster).hidden_topics().await?;
+        if !hidden.is_empty() {
+            return Err(format!(
+                "this user may not describe {} topic(s), whose replicas would be left behind\n    next: run the command as a user \
+                 with DESCRIBE on all topics",
+                hidden.len()
+            ));
+        }
         let ongoing = execute::ongoing(cluster).await?;
         let layout = layout::fetch(cluster, &[], observer).await?;
         Plan::new(layout, ongoing, members, &drain.ids, drain.allow_fewer_racks)

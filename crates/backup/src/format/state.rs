@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::access::{Acl, GroupSettings, ScramUser};
 use ottla_import::{GroupOffset, PartitionPoint};
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,9 @@ use crate::history::{LeftOut, OldHistory};
 
 /// A topic's name and a partition's index.
 pub(crate) type PartitionKey = (String, i32);
+
+/// Offsets by group and topic, and by partition.
+pub(crate) type SavedOffsets = BTreeMap<(String, String), BTreeMap<i32, GroupOffset>>;
 
 /// Where a partition's batches are. Every piece of a data object belongs to one copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,18 +53,6 @@ pub(crate) struct SavedPartition {
     pub point: PartitionPoint,
 }
 
-/// An ACL, with the protocol's codes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Acl {
-    pub resource_type: i8,
-    pub resource_name: String,
-    pub pattern_type: i8,
-    pub principal: String,
-    pub host: String,
-    pub operation: i8,
-    pub permission_type: i8,
-}
-
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Quota {
     /// The names by entity type; `None` is the default entity.
@@ -72,7 +64,15 @@ pub(crate) struct Quota {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Access {
     pub acls: Option<Vec<Acl>>,
+    /// Whether the source is known to have an authorizer, which protects its topics even without any ACL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_authorizer: bool,
     pub quotas: Option<Vec<Quota>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group_settings: Option<GroupSettings>,
+    /// Only an encrypted backup has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<Vec<ScramUser>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +83,9 @@ pub(crate) struct PointHead {
     /// Why the point may lack groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden_groups: Option<String>,
+    /// Why it may lack share groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares_problem: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -91,8 +94,9 @@ pub(crate) struct SavedPoint {
     pub head: Option<PointHead>,
     pub topics: BTreeMap<String, SavedTopic>,
     pub partitions: BTreeMap<PartitionKey, SavedPartition>,
-    /// By group and topic.
-    pub offsets: BTreeMap<(String, String), BTreeMap<i32, GroupOffset>>,
+    pub offsets: SavedOffsets,
+    /// The start offsets of share groups.
+    pub shares: SavedOffsets,
     pub access: Access,
     /// The topics that have an earlier cut than the others, or none.
     pub left_out: BTreeMap<String, LeftOut>,
@@ -132,6 +136,8 @@ pub(crate) struct PointChanges {
     pub topics: Edits<String, SavedTopic>,
     pub partitions: Edits<PartitionKey, SavedPartition>,
     pub offsets: Edits<(String, String), BTreeMap<i32, GroupOffset>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares: Edits<(String, String), BTreeMap<i32, GroupOffset>>,
     /// `None` if it has not changed.
     pub access: Option<Access>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -166,6 +172,7 @@ impl SavedPoint {
             topics: edits(&old.topics, &self.topics),
             partitions: edits(&old.partitions, &self.partitions),
             offsets: edits(&old.offsets, &self.offsets),
+            shares: edits(&old.shares, &self.shares),
             access: (self.access != old.access).then(|| self.access.clone()),
             left_out: edits(&old.left_out, &self.left_out),
             old_histories: edits(&old.old_histories, &self.old_histories),
@@ -192,6 +199,7 @@ impl State {
         edit(&mut point.topics, changes.topics);
         edit(&mut point.partitions, changes.partitions);
         edit(&mut point.offsets, changes.offsets);
+        edit(&mut point.shares, changes.shares);
         edit(&mut point.left_out, changes.left_out);
         edit(&mut point.old_histories, changes.old_histories);
         if let Some(access) = changes.access {

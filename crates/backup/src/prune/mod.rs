@@ -8,7 +8,7 @@
 
 mod floor;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
 use crate::backup::each_object;
@@ -50,6 +50,10 @@ pub struct Pruned {
     pub objects: u64,
     /// Their size.
     pub bytes: u64,
+    /// The number of objects that the store refused to delete, for example because of a retention policy. A later prune tries again.
+    pub refused_objects: u64,
+    /// The store's response to the first of them.
+    pub refusal: Option<String>,
     /// The size of the batches that were moved from them into new objects, before compression.
     pub repacked_bytes: u64,
     /// The histories because of which older points stay: the source has lost them, and has nothing as large in their place.
@@ -273,12 +277,25 @@ impl Backup {
     }
 
     async fn delete(&self, garbage: Garbage, is_dry_run: bool, pruned: &mut Pruned) -> Result<()> {
-        pruned.objects += garbage.len() as u64;
-        pruned.bytes += garbage.iter().map(|(_, size)| size).sum::<u64>();
-        if !is_dry_run {
-            let deletions = stream::iter(garbage).map(async |(name, _)| self.objects.delete(&name).await);
-            deletions.buffer_unordered(CONCURRENT_DELETIONS).try_collect::<()>().await?;
+        let deletions = stream::iter(garbage).map(async |(name, size)| match is_dry_run {
+            true => Ok(size),
+            false => self.objects.delete(&name).await.map(|()| size).map_err(Error::from),
+        });
+        let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETIONS);
+        let mut refused = 0;
+        while let Some(result) = deletions.next().await {
+            match result {
+                Ok(size) => (pruned.objects, pruned.bytes) = (pruned.objects + 1, pruned.bytes + size),
+                // A retention policy protects only the young objects.
+                Err(error) if error.kind() == ErrorKind::Refused => {
+                    refused += 1;
+                    pruned.refusal.get_or_insert_with(|| error.to_string());
+                }
+                Err(error) => return Err(error),
+            }
         }
+        // Each round of a full store meets the same objects again.
+        pruned.refused_objects = refused;
         Ok(())
     }
 }

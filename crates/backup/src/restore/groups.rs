@@ -1,7 +1,8 @@
 //! Chooses the groups' offsets of a restore, and sets them if the topics are there already.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::Admin;
 use ottla_admin::capture::TopicFilter;
 use ottla_admin::import::DestinationTopic;
 use ottla_base::uuid_text;
@@ -14,7 +15,7 @@ use super::{Restore, RestoreOptions};
 use crate::{Error, ErrorKind, Result};
 
 impl Restore {
-    /// Returns the saved offsets of the selected groups. `names` has the topics' names in the backup, by those at the destination.
+    /// Returns the saved offsets of the selected groups, share groups too. `names` has the topics' names in the backup, by those at the destination.
     fn saved_offsets(
         &self,
         names: &BTreeMap<String, String>,
@@ -24,7 +25,7 @@ impl Restore {
             .map_err(Error::refused)?;
         let renamed: BTreeMap<_, _> = names.iter().map(|(name, source_name)| (source_name, name)).collect();
         let mut groups = GroupOffsets::new();
-        for ((group, topic), offsets) in &self.saved.offsets {
+        for ((group, topic), offsets) in self.saved.offsets.iter().chain(&self.saved.shares) {
             if let Some(name) =
                 renamed.get(topic).filter(|_| options.groups.is_none() || filter.matches(group))
             {
@@ -49,18 +50,26 @@ impl Restore {
             return Ok(());
         }
         let names = self.targets.iter().map(|(name, target)| (name.clone(), target.source_name.clone()));
-        self.point.groups = self.saved_offsets(&names.collect(), options)?;
+        self.set_groups(self.saved_offsets(&names.collect(), options)?);
         // From the phase `Ready` on, the offsets are set.
         if self.phase() < Some(Phase::Ready) {
             self.check_members(options).await?;
         }
-        self.plan.groups = self.point.groups.keys().cloned().collect();
+        self.plan.groups = self.point.groups.keys().chain(self.point.shares.keys()).cloned().collect();
         Ok(())
+    }
+
+    fn set_groups(&mut self, groups: GroupOffsets) {
+        let shares: BTreeSet<&String> = self.saved.shares.keys().map(|(group, _)| group).collect();
+        (self.point.shares, self.point.groups) =
+            groups.into_iter().partition(|(group, _)| shares.contains(group));
     }
 
     async fn check_members(&mut self, options: &RestoreOptions) -> Result<()> {
         let active = self.destination.active_groups(&self.point).await;
-        let active = active.map_err(Error::cluster("describe the groups"))?;
+        let mut active = active.map_err(Error::cluster("describe the groups"))?;
+        let shares = Admin::new(&self.cluster).active_share_groups(&self.point.shares).await;
+        active.extend(shares.map_err(Error::cluster("list the share groups"))?);
         if !active.is_empty() && !options.skip_active_groups {
             return Err(Error::refused(format_args!(
                 "the offsets of these groups cannot be set, because they have members: {}; nothing was changed\n    \
@@ -70,6 +79,7 @@ impl Restore {
         }
         for group in active {
             self.point.groups.remove(&group);
+            self.point.shares.remove(&group);
             self.plan.left_out.push(format!("the offsets of the group {group}, which has members"));
         }
         Ok(())
@@ -97,16 +107,16 @@ impl Restore {
             }
         }
         groups.retain(|_, topics| !topics.is_empty());
-        self.point.groups = groups;
+        self.set_groups(groups);
         self.check_members(options).await?;
-        if self.point.groups.is_empty() {
+        if self.point.groups.is_empty() && self.point.shares.is_empty() {
             let left_out =
                 self.plan.left_out.iter().map(|what| format!("; left out: {what}")).collect::<String>();
             return Err(Error::refused(format_args!(
                 "the restore point has no offsets that can be set{left_out}"
             )));
         }
-        self.plan.groups = self.point.groups.keys().cloned().collect();
+        self.plan.groups = self.point.groups.keys().chain(self.point.shares.keys()).cloned().collect();
         self.describe_offsets().await
     }
 
@@ -122,8 +132,13 @@ impl Restore {
             return Ok(Some("is read-only for a restore or a mirror"));
         }
         let reports = inspect(&self.destination, name, &topic).await?;
-        let mut saved =
-            self.saved.offsets.iter().filter(|((_, topic), _)| topic == source_name).flat_map(|(_, it)| it);
+        let mut saved = self
+            .saved
+            .offsets
+            .iter()
+            .chain(&self.saved.shares)
+            .filter(|((_, topic), _)| topic == source_name)
+            .flat_map(|(_, it)| it);
         if saved.any(|(index, it)| reports.get(*index as usize).is_none_or(|log| log.end_offset < it.offset))
         {
             return Ok(Some("ends before them, so that its groups would skip new records"));
@@ -155,6 +170,10 @@ impl Restore {
             }
         }
         Ok(())
+    }
+
+    pub(super) async fn set_share_offsets(&self, admin: &Admin) -> Result<()> {
+        admin.set_share_offsets(&self.point.shares).await.map_err(Error::cluster("restore the share groups"))
     }
 
     /// Sets the offsets of a restore that has no topic to release.

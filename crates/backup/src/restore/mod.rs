@@ -8,10 +8,11 @@ pub(crate) mod read;
 mod retention;
 pub(crate) mod warnings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ottla_admin::Admin;
+use ottla_admin::access::Acl;
 use ottla_admin::capture::TopicFilter;
 use ottla_admin::import::{Destination, DestinationTopic, TopicPlan};
 use ottla_client::Cluster;
@@ -48,8 +49,15 @@ pub struct RestoreOptions {
     pub exclude: Option<String>,
     /// New names by old ones.
     pub renames: BTreeMap<String, String>,
-    /// Whether to create the ACLs. It is off by default. If only some topics are restored, only they get ACLs.
+    /// Whether to create the ACLs and SCRAM users even if the source has removed them since, or the destination lets others read
+    /// the topics. If only some topics are restored, only they get ACLs.
     pub acls: bool,
+    /// Whether to create no ACLs and no SCRAM users.
+    pub no_acls: bool,
+    /// Whether to restore a point in which some topics are older than the others, or missing. Transactions may then be partial.
+    pub allow_outdated_topics: bool,
+    /// Whether to go on although groups may be missing, or schema IDs mean something else at the destination.
+    pub allow_incomplete: bool,
     /// Whether a restore of all topics sets the quotas of the entities that have none.
     pub quotas: bool,
     /// Whether to set all quotas, also if the entities have others or only some topics are restored.
@@ -74,6 +82,9 @@ impl Default for RestoreOptions {
             exclude: None,
             renames: BTreeMap::new(),
             acls: false,
+            no_acls: false,
+            allow_outdated_topics: false,
+            allow_incomplete: false,
             quotas: true,
             overwrites_quotas: false,
             offsets: true,
@@ -143,10 +154,14 @@ pub struct Restore {
     destination: Destination,
     manifest: u64,
     owner: String,
-    /// The point in the backup, without the ACLs and quotas that are left out.
+    /// The point in the backup, without the users, quotas and settings that are left out.
     saved: SavedPoint,
-    /// Whether the source had ACLs, or may have had some.
-    has_acls: bool,
+    /// The ACLs to create.
+    acls: BTreeSet<Acl>,
+    /// Whether the destination seems to be the cluster that was backed up, without having lost its metadata.
+    is_live_source: bool,
+    /// Whether one of its topics proves that.
+    has_source_topic: bool,
     /// The topics and the point, with the destination's names.
     targets: BTreeMap<String, Target>,
     /// The names in the backup of the selected topics that need no records, by their names in the destination.
@@ -172,11 +187,18 @@ impl Restore {
 
     /// Restores the topics, and makes them writable. `observe` is called once a second.
     pub async fn execute(mut self, observe: &mut dyn FnMut(&Progress)) -> Result<Restored> {
+        if !self.plan.refusals.is_empty() {
+            return Err(Error::refused(format_args!(
+                "nothing was changed, because {}",
+                self.plan.refusals.join("\n    and ")
+            )));
+        }
         let admin = Admin::new(&self.cluster);
         // No record must be readable before the ACLs that protect it exist.
-        self.create_acls(&admin).await?;
+        self.set_access(&admin).await?;
         if self.targets.is_empty() {
             self.set_quotas(&admin).await?;
+            self.set_share_offsets(&admin).await?;
             return self.commit_offsets().await.map(|()| Restored::default());
         }
         self.backup.observer = None;
@@ -191,7 +213,11 @@ impl Restore {
             }
         } else {
             self.create_topics().await?;
-            bytes = self.copy(observe).await?;
+            bytes = match self.copy(observe).await {
+                Ok(bytes) => bytes,
+                Err(error) => return Err(self.backup.with_complete_point(error).await),
+            };
+            self.set_share_offsets(&admin).await?;
         }
         // Earlier, they could slow down the restore itself.
         self.set_quotas(&admin).await?;

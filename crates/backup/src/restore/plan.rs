@@ -44,10 +44,12 @@ pub struct Plan {
     pub quotas: usize,
     /// A sentence for everything that is left out.
     pub left_out: Vec<String>,
-    /// A line for each ACL that is created and each quota that is set, and in a restore of offsets alone for each offset that changes.
+    /// A line for each ACL, user, quota and group setting that is set, and in a restore of offsets alone for each offset that changes.
     pub changes: Vec<String>,
     /// A sentence for everything that the point lacks, or that does not fit the destination.
     pub warnings: Vec<String>,
+    /// Why [`Restore::execute`] refuses, each with the next step.
+    pub refusals: Vec<String>,
 }
 
 /// One topic of a [`Plan`].
@@ -153,6 +155,13 @@ pub(super) fn select(saved: &SavedPoint, options: &RestoreOptions) -> Result<BTr
 impl Restore {
     /// Plans a restore, or the rest of an interrupted one that had the same `at_ms`, `topics` and `renames`. It changes nothing.
     pub async fn prepare(backup: &Backup, cluster: &Cluster, options: &RestoreOptions) -> Result<Restore> {
+        match Restore::plan_for(backup, cluster, options).await {
+            Err(error) => Err(backup.with_complete_point(error).await),
+            planned => planned,
+        }
+    }
+
+    async fn plan_for(backup: &Backup, cluster: &Cluster, options: &RestoreOptions) -> Result<Restore> {
         let destination = Destination::connect(cluster).await.map_err(Error::cluster("begin the restore"))?;
         let existing = destination.each_topic().await.map_err(Error::cluster("describe the topics"))?;
         let prefix = owner_prefix(backup, options);
@@ -192,27 +201,30 @@ impl Restore {
                 resumes: resumed.is_some(),
                 ..Plan::default()
             },
-            has_acls: saved.access.acls.as_ref().is_none_or(|acls| !acls.is_empty()),
+            acls: BTreeSet::new(),
+            is_live_source: false,
+            has_source_topic: existing.iter().any(|(name, topic)| {
+                let ids = topic.as_ref().ok().zip(saved.topics.get(name));
+                ids.is_some_and(|(own, saved)| uuid_text::encode(&own.id) == saved.id)
+            }),
             saved,
         };
         restore.point.time_ms = head.time_ms;
         restore.point.next_producer_id = head.next_producer_id;
         restore.describe_omissions(options)?;
+        let names: BTreeSet<String> = existing.keys().cloned().collect();
         if options.offsets_only {
             restore.choose_offsets_only(existing, options).await?;
         } else {
-            let names: BTreeSet<String> = existing.keys().cloned().collect();
             restore.choose_topics(existing, options, &head.schemas_topic).await?;
             restore.choose_groups(options).await?;
-            restore.compare_schemas(&head.schemas_topic, |name| names.contains(name)).await?;
+            restore.check_schemas(&head.schemas_topic, |name| names.contains(name), options).await;
         }
-        restore.choose_acls(options).await?;
+        restore.choose_acls(names, options).await?;
         restore.choose_quotas(options).await?;
-        restore
-            .plan
-            .left_out
-            .push("SCRAM credentials and the state of share groups, which no backup has".to_owned());
-        restore.describe_topics(options).await?;
+        restore.choose_users(options).await?;
+        restore.choose_group_settings(options).await?;
+        restore.describe_topics().await?;
         Ok(restore)
     }
 
@@ -233,6 +245,13 @@ impl Restore {
         let phase = owned.map(|state| state.phase).max();
         let names = select(&self.saved, options)?;
         let others = self.saved.topics.len() - names.len();
+        if let Some(exclude) = &options.exclude {
+            let patterns = TopicFilter::new(Some(exclude), None).unwrap_or_default();
+            let unused = patterns.unmatched(self.saved.topics.keys().chain(self.saved.left_out.keys()));
+            self.plan.warnings.extend(
+                unused.iter().map(|pattern| format!("--exclude {pattern} matches no topic of the point")),
+            );
+        }
         if others > 0 {
             self.plan.left_out.push(format!("{others} topic(s) that --topics or --exclude leaves out"));
         }
@@ -395,7 +414,7 @@ impl Restore {
         Ok((Target { source_name, plan, existing, extent: Extent::default() }, point))
     }
 
-    async fn describe_topics(&mut self, options: &RestoreOptions) -> Result<()> {
+    async fn describe_topics(&mut self) -> Result<()> {
         if self.targets.is_empty() {
             return Ok(());
         }
@@ -429,12 +448,6 @@ impl Restore {
                 changes.push(format!(
                     "it keeps the replication factor {factor} of the existing topic instead of {planned}; delete that topic \
                      first, or add replicas afterwards"
-                ));
-            }
-            if target.source_name != *name && self.has_acls && !(options.acls && options.is_partial()) {
-                changes.push(format!(
-                    "the ACLs of {} do not apply to it; check who may read it",
-                    target.source_name
                 ));
             }
             let points = self.point.topics.get(name).into_iter().flat_map(|topic| &topic.partitions);

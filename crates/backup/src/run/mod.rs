@@ -1,5 +1,6 @@
 //! A running backup: reads the source, uploads packs of batches, and lists them in manifests, all at the same time.
 
+mod hidden;
 pub(crate) mod monitor;
 mod recorder;
 mod selection;
@@ -23,6 +24,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use crate::format::names::{DataId, Origin};
 use crate::task::{Task, finish};
 use crate::{Backup, Error, ErrorKind, Key, Result};
+use hidden::Hidden;
 use monitor::Monitor;
 use recorder::{Recorder, Update};
 use selection::Selection;
@@ -60,6 +62,8 @@ pub struct RunOptions {
     pub key: Option<Key>,
     /// Whether to use a store without conditional writes. Two runs at the same time can then destroy the backup.
     pub allow_unconditional_writes: bool,
+    /// Whether to copy no ACLs and no SCRAM users.
+    pub no_acls: bool,
     /// How long a process that writes no manifest keeps the backup.
     pub(crate) lease: Duration,
     pub(crate) checkpoint_interval: u64,
@@ -75,6 +79,7 @@ impl Default for RunOptions {
             compress: true,
             key: None,
             allow_unconditional_writes: false,
+            no_acls: false,
             lease: 2 * HEARTBEAT,
             checkpoint_interval: 256,
         }
@@ -127,7 +132,9 @@ pub async fn run(
         // A single run must wait for every topic, because there is no later point.
         capture.established = (!options.once).then(|| current.cloned().collect());
     }
-    let source = ClusterSource::start(cluster, capture, schemas_denial, monitor);
+    let known = last.topics.keys().chain(last.left_out.keys()).cloned().collect();
+    let hidden = Hidden::new(options.filter()?, known, schemas_denial);
+    let source = ClusterSource::start(cluster, capture, hidden, &options, monitor);
     let result = copy(writer, source, &options, monitor, stop).await;
     if result.is_ok() {
         source::report(&Admin::new(cluster), monitor).await;
@@ -239,7 +246,7 @@ pub(crate) async fn copy(
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
     let mut recorder = Recorder::new(&writer.state, &options.schemas_topic, options.filter()?);
-    let mut selection = Selection::new(options)?;
+    let (mut selection, earlier_gaps) = (Selection::new(options)?, writer.state.counters.gaps);
     let mut pipeline = Pipeline {
         backup: writer.backup.clone(),
         monitor: monitor.clone(),
@@ -268,7 +275,10 @@ pub(crate) async fn copy(
             result = pipeline.advance() => {
                 result?;
                 if options.once && monitor.has_own_point() {
-                    break Ok(());
+                    let gaps = monitor.status().gaps.saturating_sub(earlier_gaps);
+                    let why = "the source has deleted records before they were copied; run the backup more often, or raise the retention";
+                    let omission = (gaps > 0).then(|| why.to_owned()).or_else(|| source.omission());
+                    break selection.finish().and(omission.map_or(Ok(()), |why| Err(Error::refused(why))));
                 }
             }
             _ = ticks.tick() => {

@@ -338,6 +338,7 @@ impl Recorder {
             next_producer_id: point.next_producer_id,
             schemas_topic: self.schemas_topic.clone(),
             hidden_groups: self.hidden_groups.clone(),
+            shares_problem: point.shares_problem,
         };
         let mut saved = SavedPoint { head: Some(head), access: self.access.clone(), ..SavedPoint::default() };
         for (name, topic) in point.topics {
@@ -348,6 +349,9 @@ impl Recorder {
             saved
                 .offsets
                 .extend(topics.into_iter().map(|(topic, offsets)| ((group.clone(), topic), offsets)));
+        }
+        for (group, topics) in point.shares {
+            saved.shares.extend(topics.into_iter().map(|(topic, offsets)| ((group.clone(), topic), offsets)));
         }
         self.advance_tails(&saved);
         let is_same = |name: &str, id: &str| self.topics.get(name).is_none_or(|topic| topic.id == id);

@@ -24,6 +24,16 @@ impl Selection<'_> {
         Ok(Selection { options, filter, unmatched: BTreeSet::new() })
     }
 
+    /// Fails a single run if a pattern has matched no topic. The others are copied all the same.
+    pub(super) fn finish(&self) -> Result<()> {
+        match self.unmatched.first().filter(|_| self.options.once) {
+            Some(pattern) => Err(Error::refused(format_args!(
+                "the restore point has no topic that matches {pattern}; correct --topics, or the principal's ACLs"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the warnings for topics that the recorder is about to get. With `once`, it fails if there is nothing to copy.
     pub(super) fn check(
         &mut self,

@@ -1,23 +1,26 @@
-//! The cluster that is copied: its batches, its ACLs and quotas, and the status that it gets.
+//! The cluster that is copied: its batches, its ACLs, users and settings, and the status that it gets.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::OptionFuture;
+use ottla_admin::Admin;
 use ottla_admin::capture::{Capture, CaptureEvent, CaptureOptions, Resume, without_coordinators};
-use ottla_admin::{Admin, ErrorCode};
 use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
-use ottla_import::PartitionId;
+use ottla_import::{PartitionId, Point};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::RunOptions;
+use super::hidden::Hidden;
 use super::monitor::Monitor;
-use crate::format::state::{Access, Acl, Quota};
-use crate::task::Task;
+use crate::format::state::{Access, Quota};
+use crate::task::{Task, finish};
 use crate::{Error, Result};
 
 const ACCESS_INTERVAL: Duration = Duration::from_secs(2);
-/// For this long, the last ACLs or quotas stand in for a failed read.
+/// For this long, the last values stand in for a failed read.
 const ACCESS_GRACE: Duration = Duration::from_secs(30);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,6 +35,10 @@ pub(crate) trait Source {
     fn access(&self) -> Access;
     /// Returns why the points may lack groups.
     fn hidden_groups(&self) -> Option<String>;
+    /// Returns what else the last point lacks so that a restore would refuse it.
+    fn omission(&self) -> Option<String> {
+        None
+    }
 }
 
 pub(crate) struct ClusterSource {
@@ -40,8 +47,12 @@ pub(crate) struct ClusterSource {
     access: watch::Receiver<Option<Access>>,
     /// It is taken to report hidden coordinators once.
     monitor: Option<Arc<Monitor>>,
-    /// The registry's topic and the reason, if the principal cannot see it. The capture then does not know that it is missing.
-    schemas_denial: Option<(String, String)>,
+    admin: Admin,
+    /// The finder of hidden topics is in one of these two. The task has the point that is returned next.
+    hidden: Option<Hidden>,
+    completing: Option<Task<(Hidden, Point)>>,
+    needs_acls: bool,
+    shares_problem: Option<String>,
     _tasks: [Task<()>; 2],
 }
 
@@ -49,19 +60,24 @@ impl ClusterSource {
     pub(crate) fn start(
         cluster: &Cluster,
         options: CaptureOptions,
-        schemas_denial: Option<(String, String)>,
+        hidden: Hidden,
+        run: &RunOptions,
         monitor: &Arc<Monitor>,
     ) -> Self {
         let (sender, access) = watch::channel(None);
         let tasks = [
-            Task::spawn(poll_access(Admin::new(cluster), sender, monitor.clone())),
+            Task::spawn(poll_access(Admin::new(cluster), sender, run.clone(), monitor.clone())),
             Task::spawn(keep_reporting(Admin::new(cluster), monitor.clone())),
         ];
         ClusterSource {
             capture: Capture::start(cluster, options),
             access,
             monitor: Some(monitor.clone()),
-            schemas_denial,
+            admin: Admin::new(cluster),
+            hidden: Some(hidden),
+            completing: None,
+            needs_acls: !run.no_acls,
+            shares_problem: None,
             _tasks: tasks,
         }
     }
@@ -70,20 +86,25 @@ impl ClusterSource {
 impl Source for ClusterSource {
     async fn next(&mut self) -> Result<CaptureEvent> {
         _ = self.access.wait_for(Option::is_some).await;
-        let mut event = self.capture.next().await.map_err(Error::cluster("read the cluster"))?;
-        if let CaptureEvent::Point(point) = &mut event {
-            self.schemas_denial.take_if(|(topic, _)| point.topics.contains_key(topic));
-            if let Some((topic, why)) = self.schemas_denial.clone() {
-                point.left_out.entry(topic).or_insert(why);
+        if self.completing.is_none() {
+            match self.capture.next().await.map_err(Error::cluster("read the cluster"))? {
+                CaptureEvent::Point(point) => {
+                    self.completing = self
+                        .hidden
+                        .take()
+                        .map(|hidden| Task::spawn(hidden.add_to(self.admin.clone(), point)));
+                }
+                event => return Ok(event),
             }
         }
-        if matches!(event, CaptureEvent::Point(_))
-            && let Some(why) = self.capture.hidden_coordinators()
+        let (hidden, point) = finish(&mut self.completing).await;
+        (self.hidden, self.shares_problem) = (Some(hidden), point.shares_problem.clone());
+        if let Some(why) = self.capture.hidden_coordinators()
             && let Some(monitor) = self.monitor.take()
         {
             monitor.log(&without_coordinators(&why));
         }
-        Ok(event)
+        Ok(CaptureEvent::Point(point))
     }
 
     fn seek(&mut self, partition: &PartitionId, resume: Option<Resume>) {
@@ -105,28 +126,14 @@ impl Source for ClusterSource {
     fn hidden_groups(&self) -> Option<String> {
         self.capture.hidden_coordinators()
     }
-}
 
-/// Returns no ACLs for a cluster without an authorizer.
-pub(crate) async fn read_acls(admin: &Admin) -> ottla_admin::Result<Vec<Acl>> {
-    let resources = match admin.describe_acls(None).await {
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
-        result => result?,
-    };
-    let mut acls = Vec::new();
-    for (resource, entries) in resources {
-        acls.extend(entries.into_iter().map(|entry| Acl {
-            resource_type: resource.resource.code(),
-            resource_name: resource.name.clone(),
-            pattern_type: resource.pattern.code(),
-            principal: entry.principal,
-            host: entry.host,
-            operation: entry.operation.code(),
-            permission_type: entry.permission.code(),
-        }));
+    fn omission(&self) -> Option<String> {
+        let acls =
+            "the restore point has no ACLs; allow the principal DESCRIBE on the cluster, or add --no-acls";
+        self.shares_problem
+            .clone()
+            .or((self.needs_acls && self.access().acls.is_none()).then(|| acls.to_owned()))
     }
-    acls.stable_sort();
-    Ok(acls)
 }
 
 pub(crate) async fn read_quotas(admin: &Admin) -> ottla_admin::Result<Vec<Quota>> {
@@ -141,19 +148,25 @@ pub(crate) async fn read_quotas(admin: &Admin) -> ottla_admin::Result<Vec<Quota>
     Ok(quotas)
 }
 
-/// The ACLs or the quotas, as far as they are known.
+/// One part of [`Access`], as far as it is known.
 struct Polled<T> {
     subject: &'static str,
-    last: Option<(Vec<T>, Instant)>,
+    /// The permissions that reading it needs.
+    needs: &'static str,
+    last: Option<(T, Instant)>,
     has_warned: bool,
 }
 
 impl<T: Clone> Polled<T> {
+    fn new(subject: &'static str, needs: &'static str) -> Polled<T> {
+        Polled { subject, needs, last: None, has_warned: false }
+    }
+
     async fn poll(
         &mut self,
-        read: impl Future<Output = ottla_admin::Result<Vec<T>>>,
+        read: impl Future<Output = ottla_admin::Result<T>>,
         monitor: &Monitor,
-    ) -> Option<Vec<T>> {
+    ) -> Option<T> {
         let why = match timeout(REQUEST_TIMEOUT, read).await {
             Ok(Ok(values)) => {
                 (self.last, self.has_warned) = (Some((values.clone(), Instant::now())), false);
@@ -164,23 +177,42 @@ impl<T: Clone> Polled<T> {
         };
         self.last.take_if(|(_, at)| at.elapsed() > ACCESS_GRACE);
         if self.last.is_none() && !std::mem::replace(&mut self.has_warned, true) {
-            let subject = self.subject;
+            let Polled { subject, needs, .. } = self;
             monitor.log(&format!(
-                "failed to read the {subject}: {why}; restore points have no {subject} until that succeeds, which needs \
-                 DESCRIBE and DESCRIBE_CONFIGS on the cluster"
+                "failed to read the {subject}: {why}; restore points have no {subject} until that succeeds, which needs {needs}"
             ));
         }
         self.last.as_ref().map(|(values, _)| values.clone())
     }
 }
 
-async fn poll_access(admin: Admin, sender: watch::Sender<Option<Access>>, monitor: Arc<Monitor>) {
-    let mut acls = Polled { subject: "ACLs", last: None, has_warned: false };
-    let mut quotas = Polled { subject: "quotas", last: None, has_warned: false };
+async fn poll_access(
+    admin: Admin,
+    sender: watch::Sender<Option<Access>>,
+    run: RunOptions,
+    monitor: Arc<Monitor>,
+) {
+    let mut acls = Polled::new("ACLs", "DESCRIBE on the cluster");
+    let mut quotas = Polled::new("quotas", "DESCRIBE_CONFIGS on the cluster");
+    let mut settings = Polled::new("group settings", "DESCRIBE_CONFIGS on the cluster and the groups");
+    let mut users =
+        Polled::new("SCRAM users", "an Ottla source, --encryption-key-file and ALTER on the cluster");
+    let read_users = async || match admin.describe_scram_users(&[]).await? {
+        users if users.is_empty() => Ok(Vec::new()),
+        _ if run.key.is_some() => admin.export_scram_users().await,
+        _ => Err(ottla_admin::Error::failed("the backup is not encrypted".to_owned())),
+    };
     loop {
-        let (acls, quotas) =
-            tokio::join!(acls.poll(read_acls(&admin), &monitor), quotas.poll(read_quotas(&admin), &monitor));
-        sender.send_replace(Some(Access { acls, quotas }));
+        let (acls, quotas, group_settings, users) = tokio::join!(
+            OptionFuture::from((!run.no_acls).then(|| acls.poll(admin.all_acls(), &monitor))),
+            quotas.poll(read_quotas(&admin), &monitor),
+            settings.poll(admin.group_settings(), &monitor),
+            OptionFuture::from((!run.no_acls).then(|| users.poll(read_users(), &monitor))),
+        );
+        let (acls, users) = (acls.flatten(), users.flatten());
+        let has_authorizer = matches!(acls, Some(Some(_)));
+        let acls = acls.map(|acls| acls.into_iter().flatten().collect());
+        sender.send_replace(Some(Access { acls, has_authorizer, quotas, group_settings, users }));
         sleep(ACCESS_INTERVAL).await;
     }
 }

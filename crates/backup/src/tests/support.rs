@@ -328,7 +328,7 @@ impl Source for Replay {
     }
 
     fn access(&self) -> Access {
-        Access { acls: None, quotas: Some(Vec::new()) }
+        Access { acls: None, quotas: Some(Vec::new()), ..Access::default() }
     }
 
     fn hidden_groups(&self) -> Option<String> {

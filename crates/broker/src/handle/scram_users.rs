@@ -13,7 +13,9 @@ use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 };
+use ottla_security::authorizer::{Operation, Resource};
 use ottla_security::sasl::scram::Hash;
+use ottla_status::scram::ScramUser;
 
 use super::own_controller::OwnController;
 use crate::reply::{CloseReason, Outcome};
@@ -68,10 +70,32 @@ fn described(
     }
 }
 
+/// Returns all credentials, if the client could replace them anyway. Without an authorizer, it must have logged in or be local.
+pub(super) fn export(call: &Call<'_>) -> Option<Vec<ScramUser>> {
+    let is_allowed = match call.access() {
+        Some(access) => access.authorize_silently(Operation::Alter, Resource::Cluster),
+        None => call.context.session.is_some() || call.context.address.ip().to_canonical().is_loopback(),
+    };
+    let image = call.services().metadata.image();
+    let users = image.scram.iter().map(|((mechanism, name), credential)| ScramUser {
+        name: name.clone(),
+        mechanism: *mechanism,
+        iterations: credential.iterations,
+        salt: credential.salt.to_vec(),
+        stored_key: credential.stored_key.to_vec(),
+        server_key: credential.server_key.to_vec(),
+    });
+    is_allowed.then(|| users.collect())
+}
+
 /// Derives the stored key and server key from a salted password. The caller has validated the mechanism.
 fn derived(mechanism: i8, salted_password: &[u8]) -> DerivedKeys {
     let hash = Hash::of_code(mechanism).expect("SECURITY-3 the mechanism of a credential was checked");
     let keys = hash.keys(salted_password);
+    // A restore or a mirror has only the keys.
+    if let Some((stored, server)) = ScramUser::decode_keys(salted_password, keys.stored.len()) {
+        return DerivedKeys { stored_key: stored.to_vec().into(), server_key: server.to_vec().into() };
+    }
     DerivedKeys { stored_key: keys.stored.into(), server_key: keys.server.into() }
 }
 

@@ -50,9 +50,14 @@ pub struct Group {
 
 impl Group {
     /// Keeps only the offsets that are above their limits, and sets them to those.
+    ///
+    /// A share group may have acknowledged records beyond its start offset, so it keeps every offset that has a limit. Setting
+    /// one again forgets those acknowledgements.
     fn lower(&mut self, limit: impl Fn(&PartitionId) -> Option<i64>) {
-        self.offsets
-            .retain(|at, offset| limit(at).is_some_and(|limit| std::mem::replace(offset, limit) > limit));
+        self.offsets.retain(|at, offset| {
+            limit(at)
+                .is_some_and(|limit| std::mem::replace(offset, limit.min(*offset)) > limit || self.is_share)
+        });
     }
 }
 

@@ -16,6 +16,9 @@ pub struct ReleaseOptions {
     pub latest: bool,
     /// Leaves the offsets of groups that have members as they are, instead of refusing.
     pub skip_active_groups: bool,
+    /// Goes on although the copy lacks schemas, ACLs or groups of the source. The agent does not need to know.
+    #[serde(skip)]
+    pub allow_incomplete: bool,
 }
 
 /// A request to release topics. The agent decides on each ID once.
@@ -83,6 +86,14 @@ pub struct Status {
     /// What a failover would lack or change, apart from the topics' problems.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// What the copy lacks so that a switch must be confirmed, by subject. The warnings include these sentences.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub omissions: BTreeMap<String, String>,
+    /// The offset of the record of what the mirror has created besides topics, and when it last compared that with the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_offset: Option<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_ms: Option<i64>,
     /// The topics that partial releases have made writable. The mirror never copies them again.
     #[serde(default)]
     pub released: BTreeSet<String>,

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use super::cloud::CloudStore;
-use super::folder::FolderStore;
+use super::folder::{FolderStore, Modes};
 use super::retry::{Limits, Retries};
 use crate::config::backend::Backend;
 use crate::error::if_found;
@@ -47,16 +47,34 @@ pub(crate) struct Client {
     /// The size from which requests may need most of the configured timeout, and so cannot be attempted twice within it.
     slow_bytes: AtomicUsize,
     gets: Semaphore,
+    usage: Use,
+    has_responded: AtomicBool,
+}
+
+/// What the objects are for.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Use {
+    /// Brokers share them, and a fetch that fails is repeated by its client.
+    Tier,
+    /// One user owns them, and a read that fails ends a long command.
+    Backup,
 }
 
 impl Client {
     pub(crate) fn new(config: StorageConfig, cluster_id: &str, runtime: Handle) -> Client {
+        Client::with_use(config, cluster_id, runtime, Use::Tier)
+    }
+
+    pub(crate) fn with_use(config: StorageConfig, cluster_id: &str, runtime: Handle, usage: Use) -> Client {
         let mut cloud = None;
         let store: Arc<dyn Store> = match config.backend.clone() {
             Backend::Cloud(config) => {
                 cloud.insert(Arc::new(CloudStore::new(config, runtime.clone()))).clone()
             }
-            Backend::Folder { root, create } => Arc::new(FolderStore::new(root, create, runtime.clone())),
+            Backend::Folder { root, create } => {
+                let modes = if usage == Use::Backup { Modes::PRIVATE } else { Modes::UMASK };
+                Arc::new(FolderStore::new(root, create, modes, runtime.clone()))
+            }
             Backend::Custom(store) => store,
         };
         Client {
@@ -74,6 +92,8 @@ impl Client {
             last_upload_time: Mutex::default(),
             slow_bytes: AtomicUsize::new(usize::MAX),
             gets: Semaphore::new(MAX_CONCURRENT_GETS),
+            usage,
+            has_responded: AtomicBool::new(false),
         }
     }
 
@@ -131,7 +151,25 @@ impl Client {
             }
         };
         let start = Instant::now();
-        let result = limits.run(|| request(&*self.store), on_retry).await;
+        let attempt = || async {
+            let result = request(&*self.store).await;
+            if result.as_ref().err().is_none_or(Error::is_response) {
+                self.has_responded.store(true, Relaxed);
+            }
+            result
+        };
+        let mut result = limits.run(attempt, on_retry).await;
+        // A store that has never responded is more likely misconfigured than overloaded, so that is reported soon.
+        if (self.usage, retries) == (Use::Backup, Retries::Few)
+            && result.as_ref().is_err_and(Error::is_retryable)
+            && self.has_responded.load(Relaxed)
+            && self.config.call_timeout.is_none_or(|total| start.elapsed() < total)
+        {
+            let left = self.config.call_timeout.map(|total| total.saturating_sub(start.elapsed()));
+            let limits =
+                Limits::new(Retries::UntilTimeout, bytes, recent, (left, self.config.attempt_timeout));
+            result = limits.run(attempt, on_retry).await;
+        }
         if let Some(total) = self.config.call_timeout {
             if result.is_err() && start.elapsed() >= total {
                 self.slow_bytes.fetch_min(bytes, Relaxed);

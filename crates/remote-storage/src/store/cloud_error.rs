@@ -149,7 +149,7 @@ pub(super) fn convert(error: &object_store::Error, config: &Cloud, access: Acces
     match lasting {
         _ if message == FULL => Error::full(error),
         Some(fault) => error.lasting(fault),
-        None => error,
+        None => error.with_status(status),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -22,8 +23,23 @@ const STAGING: &str = "partial";
 const MAX_THREADS: usize = 16;
 const PAGE_SIZE: usize = 1000;
 
+/// The permissions of new folders and files, before the umask.
+#[derive(Clone, Copy)]
+pub(crate) struct Modes {
+    pub root: u32,
+    folder: u32,
+    file: u32,
+}
+
+impl Modes {
+    pub(crate) const UMASK: Modes = Modes { root: 0o777, folder: 0o777, file: 0o666 };
+    /// The group gets access only if the user has created or opened the root for it.
+    pub(crate) const PRIVATE: Modes = Modes { root: 0o700, folder: 0o770, file: 0o660 };
+}
+
 pub(super) struct FolderStore {
     root: PathBuf,
+    modes: Modes,
     /// Cleared once the root has been seen. If it disappears later, it was unmounted and must not be recreated.
     may_create_root: AtomicBool,
     runtime: Handle,
@@ -33,9 +49,16 @@ pub(super) struct FolderStore {
 }
 
 impl FolderStore {
-    pub(super) fn new(root: PathBuf, create: bool, runtime: Handle) -> FolderStore {
+    pub(super) fn new(root: PathBuf, create: bool, modes: Modes, runtime: Handle) -> FolderStore {
         let threads = Arc::new(Semaphore::new(MAX_THREADS));
-        FolderStore { root, may_create_root: create.into(), runtime, threads, locks: Default::default() }
+        FolderStore {
+            root,
+            modes,
+            may_create_root: create.into(),
+            runtime,
+            threads,
+            locks: Default::default(),
+        }
     }
 
     /// Calls `work` with the root on the blocking pool.
@@ -63,8 +86,8 @@ impl FolderStore {
     ) -> Result<(), Error> {
         let path = self.path(key)?;
         if self.may_create_root.load(Ordering::Relaxed) {
-            let root = self.root.clone();
-            blocking(&self.runtime, move || create_dirs(&root).map_err(convert)).await?;
+            let (root, mode) = (self.root.clone(), self.modes.root);
+            blocking(&self.runtime, move || create_dirs(&root, mode).map_err(convert)).await?;
         }
         let guard = self.lock_of(key).lock_owned().await;
         self.run(move |root| {
@@ -109,14 +132,16 @@ impl Store for FolderStore {
     }
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
-        self.change(key, move |_, path| write_durably(path, &bytes)).await
+        let modes = self.modes;
+        self.change(key, move |_, path| write_durably(path, &bytes, modes)).await
     }
 
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
+        let modes = self.modes;
         self.change(key, move |_, path| {
             // Several nodes do this concurrently, so each needs its own staging file.
             let own = path.with_added_extension(uuid::Uuid::new_v4().to_string());
-            let result = create(&own).and_then(|mut file| {
+            let result = create(&own, modes).and_then(|mut file| {
                 file.write_all(&bytes)?;
                 file.sync_all()?;
                 match fs::hard_link(&own, path) {
@@ -153,7 +178,8 @@ impl Store for FolderStore {
     }
 
     async fn create_multipart(&self, key: &str) -> Result<String, Error> {
-        self.change(key, |_, path| create(&staging(path)).map(drop)).await?;
+        let modes = self.modes;
+        self.change(key, move |_, path| create(&staging(path), modes).map(drop)).await?;
         Ok(String::new())
     }
 
@@ -227,8 +253,8 @@ pub(crate) fn is_staging(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == STAGING)
 }
 
-pub(crate) fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = create(&staging(path))?;
+pub(crate) fn write_durably(path: &Path, bytes: &[u8], modes: Modes) -> io::Result<()> {
+    let mut file = create(&staging(path), modes)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     publish(path)
@@ -250,23 +276,31 @@ fn publish(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-fn create(path: &Path) -> io::Result<File> {
-    let file = if_exists(create_dirs(parent(path)).and_then(|()| File::create(path)))?;
+fn create(path: &Path, modes: Modes) -> io::Result<File> {
+    let open = |()| File::options().write(true).create(true).truncate(true).mode(modes.file).open(path);
+    let file = if_exists(create_dirs(parent(path), modes.folder).and_then(open))?;
     // The caller retries this kind of error.
     file.ok_or_else(|| io::Error::other("its folder was removed concurrently"))
 }
 
 /// Durably creates a folder and its ancestors. Each gets an entry only after its own name is synced, so an empty one is synced
 /// again: its creator may have been killed, or may still be running.
-pub(crate) fn create_dirs(folder: &Path) -> io::Result<()> {
+pub(crate) fn create_dirs(folder: &Path, mode: u32) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
     if folder.as_os_str().is_empty() || fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
     {
         return Ok(());
     }
     if !folder.is_dir() {
-        folder.parent().filter(|parent| !parent.is_file()).map_or(Ok(()), create_dirs)?;
-        return fs::create_dir_all(folder).and_then(|()| sync_parent(folder));
+        folder
+            .parent()
+            .filter(|parent| !parent.is_file())
+            .map_or(Ok(()), |parent| create_dirs(parent, mode))?;
+        return fs::DirBuilder::new()
+            .recursive(true)
+            .mode(mode)
+            .create(folder)
+            .and_then(|()| sync_parent(folder));
     }
     match sync_parent(folder) {
         // The parent of a mount point may be unreadable or read-only.

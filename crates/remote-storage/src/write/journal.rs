@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use crate::store::client::blocking;
-use crate::store::folder::{if_exists, is_staging, remove_durably, staging, write_durably};
+use crate::store::folder::{Modes, if_exists, is_staging, remove_durably, staging, write_durably};
 use crate::{Error, ErrorKind};
 
 /// The folder may be a log directory, so files with other names are never touched.
@@ -101,7 +101,7 @@ impl Journal {
         self.run(move |state| {
             let (path, json) = (state.path(id), serde_json::to_vec(&entry)?);
 // A log directory that has disappeared must not be recreated.
-match fs::metadata(&state.dir).and_then(|_| write_durably(&path, &json)) {
+match fs::metadata(&state.dir).and_then(|_| write_durably(&path, &json, Modes::UMASK)) {
 Ok(()) => state.unwritten.remove(&id),
 // Uploads are what frees a full disk, and one failed disk must not stop those of the others.
 Err(error) => {

@@ -156,3 +156,30 @@ async fn a_conditional_write_has_the_storage_class_and_reports_a_rejected_condit
     assert_eq!(objects.get_small("0.log", 100).await.unwrap(), "first");
     assert_eq!(server.count(&["PUT ", "STANDARD_IA"]), server.count(&["PUT "]));
 }
+
+#[tokio::test]
+async fn reads_of_a_backup_outlast_a_store_that_slows_down() {
+    let until = std::time::Instant::now() + std::time::Duration::from_secs(4);
+    let is_slow = move || std::time::Instant::now() < until;
+    let server =
+        bucket(move |request| (request.has(&["GET "]) && is_slow()).then(|| refusal(503, "SlowDown"))).await;
+    let objects = Objects::new(Fixture::new().config(&s3(&server.url)).unwrap(), Handle::current());
+    objects.put_if_absent("name", "bytes".into()).await.unwrap();
+    let (read, listed) = tokio::join!(objects.get_small("name", 100), objects.list("", None));
+    assert_eq!(read.unwrap(), "bytes");
+    listed.unwrap();
+}
+
+#[tokio::test]
+async fn other_users_cannot_read_a_backup_in_a_folder() {
+    use std::os::unix::fs::MetadataExt as _;
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}/backup", dir.path().display());
+    let config = ottla_remote_storage::StorageConfig::from_url(&url, &Default::default()).unwrap();
+    let objects = Objects::new(config, Handle::current());
+    objects.lock().await.unwrap();
+    objects.put_if_absent("data/0.log", "bytes".into()).await.unwrap();
+    for (path, closed) in [("backup", 0o077), ("backup/data", 0o007), ("backup/data/0.log", 0o007)] {
+        assert_eq!(dir.path().join(path).metadata().unwrap().mode() & closed, 0, "{path}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Copies the source's batches, and records the points that the destination has committed. [`Follower`] makes the decisions.
 //!
-//! Four loops share the thread, so that no batch waits for a record, for the groups' offsets or for the review of the schemas.
+//! Five loops share the thread, so that no batch waits for a record, the groups' offsets, the ACLs or the review of the schemas.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, tim
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use super::access::{self, AccessSync};
 use super::journal::Journal;
 use super::{BROKER_ACLS, HEARTBEAT, Session, offsets, with_remedy};
 use crate::capture::{
@@ -61,6 +62,7 @@ pub(super) struct Shared {
     pub(super) offsets: watch::Sender<(Option<String>, Vec<String>)>,
     /// The warning about the schemas. The outer `None` means that they have not been reviewed yet.
     schemas: watch::Sender<Option<Option<String>>>,
+    access: access::Channels,
 }
 
 /// Returns `Ok` if a new session must begin.
@@ -79,6 +81,7 @@ pub(super) async fn run(session: &Session<'_>, mut journal: Journal<'_>) -> Resu
         durable: watch::Sender::new(None),
         offsets: watch::Sender::default(),
         schemas: watch::Sender::new(None),
+        access: access::Channels::new(journal.created().await?),
     };
     let last_offsets = last.as_ref().map(|last| last.point.groups.clone()).unwrap_or_default();
     let copy = async {
@@ -88,7 +91,7 @@ pub(super) async fn run(session: &Session<'_>, mut journal: Journal<'_>) -> Resu
         options.bytes_per_second = session.latest.borrow().throttle;
         options.awaits_schemas = true;
         options.fetch_interval = FETCH_INTERVAL;
-        if let Ok(Some(topic)) = schemas::find_topic(&source).await {
+        if let Some(topic) = schemas::find_topic(&source).await.map_err(|why| of_source(&why))? {
             options.schemas_topic = topic;
         }
         if let Some(point) = last.as_ref().map(|last| &last.point) {
@@ -102,8 +105,22 @@ pub(super) async fn run(session: &Session<'_>, mut journal: Journal<'_>) -> Resu
             source.clone(),
             status.released.contains(&options.schemas_topic),
         );
+        let access = AccessSync {
+            session,
+            channels: &shared.access,
+            source: Admin::new(&source),
+            own: Admin::new(&session.connect().await?),
+            filter: filter.clone(),
+            has_released: !status.released.is_empty(),
+            turn: Default::default(),
+        };
+        if status.access_offset.is_none() && session.definition.target()?.current_at_ms.is_some() {
+            access.inherit().await.map_err(|why| of_source(&why))?;
+        }
+        access.protect().await?;
         let copier = Copier {
             session,
+            access: &access,
             shared: &shared,
             throttle: options.bytes_per_second,
             capture: Capture::start(&source, options),
@@ -122,6 +139,7 @@ pub(super) async fn run(session: &Session<'_>, mut journal: Journal<'_>) -> Resu
         tokio::select! {
             result = copier.run() => result,
             result = review => result,
+            result = access.run() => result,
         }
     };
     tokio::select! {
@@ -201,11 +219,20 @@ fn of_source(why: &dyn std::fmt::Display) -> Error {
 
 /// Appends the latest status, with its point if that is new.
 async fn record(journal: &mut Journal<'_>, shared: &Shared) -> Result<()> {
-    let mut found = shared.found.subscribe();
+    let (mut found, mut created) = (shared.found.subscribe(), shared.access.wanted.subscribe());
     loop {
-        let _ = timeout(HEARTBEAT, found.changed()).await;
+        let wanted = created.borrow_and_update().clone();
+        if !Arc::ptr_eq(&wanted, &shared.access.recorded.borrow()) {
+            journal.write_created(wanted.clone()).await?;
+            shared.access.recorded.send_replace(wanted);
+        }
+        tokio::select! {
+            _ = timeout(HEARTBEAT, found.changed()) => {}
+            _ = created.changed() => continue,
+        }
         let (status, point) = found.borrow_and_update().clone();
-        journal.status = Status { point_offset: journal.status.point_offset, ..status };
+        let Status { point_offset, access_offset, .. } = journal.status;
+        journal.status = Status { point_offset, access_offset, ..status };
         match point.filter(|point| !shared.durable.borrow().as_ref().is_some_and(|it| Arc::ptr_eq(it, point)))
         {
             Some(point) => {
@@ -238,7 +265,6 @@ async fn review_schemas(
                 warn!("[Mirror {}] {warning}", session.definition.name);
             }
         }
-        shared.schemas.send_modify(|warning| _ = warning.get_or_insert_default());
         sleep(REVIEW_INTERVAL).await;
     }
 }
@@ -246,6 +272,7 @@ async fn review_schemas(
 struct Copier<'a> {
     session: &'a Session<'a>,
     shared: &'a Shared,
+    access: &'a AccessSync<'a>,
     source: Cluster,
     filter: TopicFilter,
     capture: Capture,
@@ -392,6 +419,9 @@ impl Copier<'_> {
             }
         }
         self.retry_at = None;
+        if plans.keys().any(|name| !local.contains_key(name)) {
+            self.access.protect().await?;
+        }
         if !plans.is_empty() {
             local = self.prepare(plans).await?;
         }
@@ -537,15 +567,26 @@ impl Copier<'_> {
     fn publish(&mut self) {
         let (offsets_problem, group_warnings) = self.shared.offsets.borrow().clone();
         let problem = self.obstacle().or(offsets_problem);
+        let shares = self.follower.found().map(|found| found.point.shares_problem.clone());
         let status = &mut self.follower.status;
         if problem.is_some() || status.state == State::Mirroring {
             status.problem = problem;
         }
-        // Until the first review, the warnings of the previous session stay.
-        if let Some(schemas) = self.shared.schemas.borrow().clone() {
-            let hidden = self.capture.hidden_coordinators().map(|why| without_coordinators(&why));
-            status.warnings = schemas.into_iter().chain(hidden).chain(group_warnings).collect();
+        // Until a subject is checked again, the finding of the previous session stays.
+        let (schemas, access) =
+            (self.shared.schemas.borrow().clone(), self.shared.access.findings.borrow().clone());
+        for (subject, finding) in [("schemas", schemas), ("acls", Some(access.acls)), ("shares", shares)] {
+            match finding {
+                Some(Some(why)) => _ = status.omissions.insert(subject.to_owned(), why),
+                Some(None) => _ = status.omissions.remove(subject),
+                None => {}
+            }
         }
+        status.access_ms = access.round_ms.or(status.access_ms).or(Some(0));
+        let hidden = self.capture.hidden_coordinators().map(|why| without_coordinators(&why));
+        let omissions = status.omissions.values().cloned();
+        status.warnings =
+            omissions.chain(access.warnings.into_values()).chain(hidden).chain(group_warnings).collect();
         let mut status = self.follower.report();
         for (name, topic) in &mut status.topics {
             topic.lag = self.lag(name);

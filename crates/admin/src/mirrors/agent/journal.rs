@@ -13,7 +13,7 @@ use super::{BROKER_ACLS, Session};
 use crate::error::{check, only};
 use crate::mirrors::definition::topic_name;
 use crate::mirrors::logs::Log;
-use crate::mirrors::records::{self, RecordedPoint, Release, Status};
+use crate::mirrors::records::{self, Created, RecordedPoint, Release, Status};
 use crate::{Error, Result};
 
 /// How long the leader waits for its followers.
@@ -40,6 +40,17 @@ impl<'a> Journal<'a> {
     pub(super) async fn point(&self) -> Result<Option<RecordedPoint>> {
         let Some(offset) = self.status.point_offset else { return Ok(None) };
         self.log.record(offset).await.map(Some)
+    }
+
+    pub(super) async fn created(&self) -> Result<Created> {
+        let Some(offset) = self.status.access_offset else { return Ok(Created::default()) };
+        self.log.record(offset).await
+    }
+
+    pub(super) async fn write_created(&mut self, created: Arc<Created>) -> Result<()> {
+        self.status.access_offset = Some(self.end);
+        let record = in_background(move || records::encode(&*created)).await?;
+        self.append(vec![record]).await
     }
 
     pub(super) async fn write(&mut self) -> Result<()> {

@@ -3,6 +3,7 @@
 //! The agent works in sessions. Each one begins by reading the last records and appending to them, and keeps nothing of the
 //! previous one, so a failure, a new definition and a new broker are all handled alike.
 
+mod access;
 mod copy;
 mod journal;
 mod offsets;
@@ -41,8 +42,9 @@ const STABLE: Duration = Duration::from_secs(60);
 const MAX_STALL: Duration = Duration::from_secs(4);
 
 /// The remedy for a denied request to the destination.
-pub(super) const BROKER_ACLS: &str = "make the brokers' principal a super user, or allow it Alter, Describe and ClusterAction on the \
-    cluster, All on the mirrored topics and on the topics with the prefix __ottla_mirror., and Read on the groups";
+pub(super) const BROKER_ACLS: &str = "make the brokers' principal a super user, or allow it Alter, Describe, DescribeConfigs and \
+    ClusterAction on the cluster, All on the mirrored topics and on the topics with the prefix __ottla_mirror., and Read and \
+    AlterConfigs on the groups";
 
 /// The broker that runs an agent.
 pub trait Host {

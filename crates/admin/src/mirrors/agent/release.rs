@@ -97,7 +97,22 @@ impl Session<'_> {
                     "{why}\n    next: start its brokers, or leave it out with --exclude"
                 )));
             }
-            self.prepare_groups(admin, &planned.plan, request.options).await.map(|()| planned)
+            self.prepare_groups(admin, &planned.plan, request.options).await?;
+            let mut shares = planned
+                .plan
+                .at
+                .point
+                .clamp(&recorded.as_ref().map(|it| it.point.shares.clone()).unwrap_or_default());
+            shares.retain(|group, _| !planned.plan.active_groups.contains(group));
+            match admin.set_share_offsets(&shares).await {
+                Err(why) if request.options.skip_active_groups => {
+                    warn!("[Mirror {}] {why}", self.definition.name)
+                }
+                set => set.map_err(|why| {
+                    Error::failed(format!("{why}\n    next: correct that, or add --skip-active-groups"))
+                })?,
+            }
+            Ok(planned)
         };
         Ok(prepare.await)
     }

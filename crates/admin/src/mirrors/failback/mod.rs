@@ -82,6 +82,7 @@ impl Admin {
             Error::failed(format!("failed to read the topics of {}: {why}", reverse.source))
         })?;
         check_primary(&release, &reverse.source, &primary_topics)?;
+        reverse.no_acls |= forward.definition.target().is_ok_and(|target| target.no_acls);
         reverse.topics = forward.definition.topics;
         reverse.exclude = forward.definition.exclude;
         reverse.source_cluster_id = Some(primary.cluster_id());

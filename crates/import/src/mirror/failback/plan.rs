@@ -311,7 +311,11 @@ impl Failback {
             let released = |id: &PartitionId| Some(released?.get(&*id.topic)?.get(&id.index)?.offset);
             let is_idle = !group.has_members && !mutant::is("failback-keeps-offsets");
             let may_restart = removes_records && !group.is_share;
+            let is_share = group.is_share;
             group.lower(|id| {
+                if is_share && logs.get(id)?.end_offset <= *plan.cuts.get(id)? {
+                    return None;
+                }
                 let limit = match released(id) {
                     Some(offset) if is_idle => offset,
                     None if may_restart => logs.get(id)?.log_start,

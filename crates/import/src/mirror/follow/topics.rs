@@ -92,6 +92,7 @@ pub(super) fn next_point(
 pub(super) fn is_unchanged(a: &RecordedPoint, b: &RecordedPoint) -> bool {
     (&a.point.topics, &a.point.groups, a.point.next_producer_id, &a.copies)
         == (&b.point.topics, &b.point.groups, b.point.next_producer_id, &b.copies)
+        && (&a.point.shares, &a.point.shares_problem) == (&b.point.shares, &b.point.shares_problem)
         && a.point.left_out.keys().eq(b.point.left_out.keys())
 }
 

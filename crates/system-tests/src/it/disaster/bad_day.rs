@@ -99,7 +99,8 @@ fn offline_topic(lab: &Lab) -> Result<()> {
     })?;
     lab.fails(&(command("failover", &standby) + " --yes"), "--allow-outdated-topics")?;
     let restore = format!("restore --from URL {} --yes", at(&restored));
-    prints(lab, &restore, &["the topic scratch is only backed up until"])?;
+    lab.fails(&restore, "--allow-outdated-topics")?;
+    prints(lab, &(restore + " --allow-outdated-topics"), &["the topic scratch is only backed up until"])?;
     ensure_values(&restored, "orders", &["before", "meanwhile"])?;
     ensure_values(&restored, "scratch", &["before"])?;
 
@@ -135,7 +136,7 @@ fn offline_copy(lab: &Lab) -> Result<()> {
     wait_for_point_without(lab, &standby, "scratch-0 has no leader at the destination")?;
     drill::destroy(source)?;
     let failover = command("failover", &standby) + " --yes";
-    prints(lab, &failover, &["scratch stays read-only"])?;
+    lab.fails(&failover, "still read-only: scratch")?;
     write(&standby, "orders", &["third"])?;
 
     drill::heal(&mut standby)?;
@@ -299,11 +300,12 @@ fn denied(lab: &Lab) -> Result<()> {
 
     let lacking = ["may not describe the groups theirs", "may not describe _schemas"];
     prints(lab, &format!("backup run {} --to URL --once", at(&source)), &lacking)?;
-    prints(lab, &format!("restore --from URL {}", at(&standby)), &lacking)?;
-    drill::create_mirror(lab, &source, &standby)?;
+    prints(lab, &format!("restore --from URL {} --no-acls", at(&standby)), &lacking)?;
+    lab.succeeds(&format!("{} --source {} --no-acls", command("create", &standby), source.bootstrap()))?;
     drill::wait_for_mirror(lab, &standby)?;
     wait_for("the warnings", || prints(lab, &command("status", &standby), &lacking))?;
-    lab.succeeds(&(command("promote", &standby) + " --yes"))?;
+    lab.fails(&(command("promote", &standby) + " --yes"), "--allow-incomplete")?;
+    lab.succeeds(&(command("promote", &standby) + " --allow-incomplete --yes"))?;
     ensure_offset(&standby, "mine", 1)
 }
 

@@ -50,7 +50,7 @@ pub fn run(tally: &mut Tally, _: System) {
     let tests: [(&str, &str, Test); 3] = [
         (
             "backup",
-            "a backup needs only to read; a restore needs ALTER on the cluster, and brings ACLs on request",
+            "a backup needs only to read; a restore needs ALTER on the cluster, and lets nobody else read",
             backup,
         ),
         ("mirror", "a mirror needs ALTER on the cluster, and never shows the source's password", mirror),
@@ -153,17 +153,18 @@ fn backup(lab: &Lab) -> Result<()> {
     lab::ensure_absent(lab::files(&lab.dir.join(PREFIX)), &[&password("reader"), STORE_PASSWORD])?;
 
     let restored = Secured::start(lab, "restored", &["guest", "operator"])?;
-    lab.fails(&format!("restore --from URL {} --yes", restored.as_user("guest")), "ALTER")?;
+    lab.fails(&format!("restore --from URL {} --no-acls --yes", restored.as_user("guest")), "ALTER")?;
     ensure_no_topic(&restored.nodes)?;
     // The settings of other topics need not be readable.
     workload::create_topic(&restored.nodes, "unrelated", 1, &[])?;
     let denial = "--deny-principal User:operator --operation DescribeConfigs --topic unrelated";
     lab.succeeds(&format!("kafka-acls {} --add {denial}", at(&restored.nodes)))?;
     let restore = format!("restore --from URL {} --yes", restored.as_user("operator"));
-    lab.succeeds(&restore)?;
+    lab.fails(&restore, "User:guest")?;
+    lab.succeeds(&format!("{restore} --no-acls"))?;
     drill::verify(&original, &restored.nodes, &Snapshot::of_copy(&restored.nodes)?, &acknowledged)?;
     lab.fails(&format!("{restore} --topics {PROBES} --rename {PROBES}=unrelated"), "DESCRIBE_CONFIGS")?;
-    ensure!(!restored.has_acls_of(lab, "reader")?, "the ACLs were restored without --acls");
+    ensure!(!restored.has_acls_of(lab, "reader")?, "the ACLs were restored despite --no-acls");
     let plan = lab.succeeds(&format!("{restore} --acls --topics {PROBES} --rename {PROBES}=again"))?;
     ensure!(
         plan.contains("new ACL: ALLOW READ for User:reader from * on TOPIC again"),
@@ -179,8 +180,10 @@ fn mirror(lab: &Lab) -> Result<()> {
     let (guest, operator, nodes) =
         (destination.as_user("guest"), destination.as_user("operator"), &destination.nodes);
     let workload = Workload::begin(lab, &source.nodes)?;
-    let create =
-        format!("mirror create {MIRROR} --source {} --source-config reader.properties", source.address);
+    let create = format!(
+        "mirror create {MIRROR} --source {} --source-config reader.properties --no-acls",
+        source.address
+    );
     lab.fails(&format!("{create} {guest}"), "ALTER")?;
     ensure_no_topic(nodes)?;
     lab.succeeds(&format!("{create} {operator}"))?;
@@ -259,7 +262,8 @@ fn hidden(lab: &Lab) -> Result<()> {
 
     let (original, nodes) =
         (Snapshot::of_source(&source.nodes)?, lab.cluster("restored", Software::Ottla, 1)?);
-    lab.succeeds(&format!("restore --from URL {} --yes", at(&nodes)))?;
+    lab.fails(&format!("restore --from URL {} --yes", at(&nodes)), "could not read the ACLs")?;
+    lab.succeeds(&format!("restore --from URL {} --no-acls --yes", at(&nodes)))?;
     let copy = Snapshot::of_copy(&nodes)?;
     drill::verify(&original, &nodes, &copy, &acknowledged)?;
     drill::continue_on(lab, &nodes, &copy)

@@ -137,7 +137,8 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
     (options.topics, options.exclude) = (arguments.topics.clone(), arguments.exclude.clone());
     (options.once, options.compress) = (arguments.once, arguments.compression == Compression::Zstd);
     (options.schemas_topic, options.key) = (arguments.schemas_topic.clone(), key);
-    options.allow_unconditional_writes = arguments.allow_unconditional_writes;
+    (options.allow_unconditional_writes, options.no_acls) =
+        (arguments.allow_unconditional_writes, arguments.no_acls);
     let log = |line: &str| eprintln!("{} {}", format_time(now_ms()), plain(line));
     let monitor = Monitor::new(&arguments.name, log).map_err(|error| error.to_string())?;
     if let Some(address) = &arguments.metrics_address {
@@ -248,6 +249,9 @@ async fn verify(backup: &Backup, form: OutputFormat) -> Outcome {
         println!("the last restore point is {}", format_time(time_ms));
     }
     verified.problems.iter().for_each(|problem| println!("error: {}", plain(problem)));
+    if let Some(time_ms) = verified.last_complete_point_ms {
+        println!("the last point that has all its objects is {}; restore it with --at", format_time(time_ms));
+    }
     let (points, objects, size) = (verified.points, verified.objects, bytes(verified.bytes));
     match verified.problems.len() {
         0 => println!("the backup is intact: {points} restore point(s), {objects} object(s), {size}"),
@@ -259,9 +263,16 @@ async fn verify(backup: &Backup, form: OutputFormat) -> Outcome {
 async fn prune(backup: &Backup, keep_ms: i64, options: PruneOptions, form: OutputFormat) -> Outcome {
     let before_ms = backup.period_start(keep_ms, now_ms()).await.map_err(|error| error.to_string())?;
     let pruned = backup.prune_with(before_ms, options).await.map_err(|error| error.to_string())?;
+    let outcome = match pruned.refusal.as_ref().filter(|_| pruned.refused_objects > 0) {
+        Some(why) => Err(format!(
+            "the store refused to delete {} object(s): {why}\n    next: if a retention policy protects them, a later prune deletes them",
+            pruned.refused_objects
+        )),
+        None => Ok(ExitCode::SUCCESS),
+    };
     if form == OutputFormat::Json {
         println!("{}", json(&pruned));
-        return Ok(ExitCode::SUCCESS);
+        return outcome;
     }
     let (deleted, repacked) =
         if options.is_dry_run { ("would delete", "would repack") } else { ("deleted", "repacked") };
@@ -279,5 +290,5 @@ async fn prune(backup: &Backup, keep_ms: i64, options: PruneOptions, form: Outpu
             "    next: once those records are restored or no longer needed, prune with --delete-old-histories"
         );
     }
-    Ok(ExitCode::SUCCESS)
+    outcome
 }

@@ -109,10 +109,13 @@ struct RunOptions {
     /// Where to write: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, azure://CONTAINER/PREFIX or file:///FOLDER.
     #[arg(long, value_name = "URL")]
     to: String,
-    /// Stop at the first new restore point. Exits with status 1 if that leaves out a topic.
+    /// Stop at the first new restore point. Exits with status 1 if that lacks a topic, records, share groups or the ACLs.
     #[arg(long)]
     once: bool,
-    /// Copy the topics that match one of these comma-separated regular expressions. Defaults to all that do not begin with __.
+    /// Copy no ACLs and no SCRAM users. A restore then needs --no-acls too.
+    #[arg(long)]
+    no_acls: bool,
+    /// Copy the topics that match one of these comma-separated regular expressions. Defaults to all but internal ones.
     #[arg(long, value_name = "PATTERN")]
     topics: Option<String>,
     /// Leave out the topics that match one of these comma-separated regular expressions.
@@ -156,9 +159,18 @@ pub(super) struct RestoreArguments {
     /// Restore a topic, and the groups' offsets in it, under another name. Can be repeated.
     #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
     rename: Vec<(String, String)>,
-    /// Also create the ACLs of that time, which may include revoked ones. With --topics or --exclude, only the restored topics get ACLs.
-    #[arg(long)]
+    /// Create the ACLs and SCRAM users of that time even if this cluster has removed them since, or lets others read the topics.
+    #[arg(long, conflicts_with = "no_acls")]
     acls: bool,
+    /// Leave out the ACLs and SCRAM users. This cluster's own ACLs then decide who may read the topics.
+    #[arg(long)]
+    no_acls: bool,
+    /// Also restore a point in which some topics are older than the others, or missing. Transactions may then be partial.
+    #[arg(long)]
+    allow_outdated_topics: bool,
+    /// Also restore if groups may be missing, or this cluster's registry does not have the schemas under the same IDs.
+    #[arg(long)]
+    allow_incomplete: bool,
     /// Set all quotas of that time. By default, only a restore of all topics sets quotas, and only for entities that have none.
     #[arg(long, conflicts_with = "no_quotas")]
     quotas: bool,

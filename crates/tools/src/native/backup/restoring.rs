@@ -30,7 +30,9 @@ fn options(arguments: &RestoreArguments) -> Result<RestoreOptions, String> {
     options.at_ms = arguments.at;
     options.topics.clone_from(&arguments.topics);
     options.exclude.clone_from(&arguments.exclude);
-    options.acls = arguments.acls;
+    (options.acls, options.no_acls) = (arguments.acls, arguments.no_acls);
+    options.allow_outdated_topics = arguments.allow_outdated_topics;
+    options.allow_incomplete = arguments.allow_incomplete;
     options.quotas = !arguments.no_quotas;
     options.overwrites_quotas = arguments.quotas;
     options.offsets = !arguments.no_offsets;
@@ -83,6 +85,11 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Outcome {
         println!("{}", json(&Report { plan: &plan, executed: arguments.yes, retention_commands }));
     } else if plan.topics.is_empty() && !plan.restored_already.is_empty() {
         println!("\nno topic was changed: they were restored to {} earlier", plan.time);
+    } else if !plan.refusals.is_empty() {
+        println!(
+            "\nnothing was changed, and --yes would refuse, because {}",
+            plan.refusals.join("\n    and ").lines().map(plain).collect::<Vec<_>>().join("\n")
+        );
     } else if !arguments.yes {
         println!("\nnothing was changed\n    next: the same command with --yes");
     } else if arguments.offsets_only {

@@ -62,9 +62,12 @@ enum Command {
         source: String,
         #[command(flatten)]
         config: SourceConfig,
-        /// Comma-separated regular expressions of the topics to copy. Defaults to all that do not begin with __.
+        /// Comma-separated regular expressions of the topics to copy, besides the schema registry's. Defaults to all but internal ones.
         #[arg(long, value_name = "PATTERN")]
         topics: Option<String>,
+        /// Copy no ACLs and no SCRAM users. The destination's own ACLs then decide who may read the copies.
+        #[arg(long)]
+        no_acls: bool,
         /// Comma-separated regular expressions of the topics to leave out.
         #[arg(long, value_name = "PATTERN")]
         exclude: Option<String>,
@@ -76,7 +79,7 @@ enum Command {
     Update {
         /// The mirror's name.
         name: String,
-        /// Comma-separated regular expressions of all topics to copy. '' selects all that do not begin with __.
+        /// Comma-separated regular expressions of all topics to copy. '' selects all but internal ones.
         #[arg(long, value_name = "PATTERN", required_unless_present = "exclude")]
         topics: Option<String>,
         /// Comma-separated regular expressions of all topics to leave out. '' leaves out none.
@@ -132,6 +135,9 @@ enum Command {
         /// Transactions may then be partial.
         #[arg(long)]
         allow_outdated_topics: bool,
+        /// Also fail over if the copy lacks the source's schemas, ACLs or share groups.
+        #[arg(long)]
+        allow_incomplete: bool,
     },
     /// Stop the source's producers, copy the rest, and make the topics writable. Nothing is lost.
     Promote {
@@ -147,6 +153,9 @@ enum Command {
         /// Leave the offsets of groups that have members at the destination as they are.
         #[arg(long)]
         skip_active_groups: bool,
+        /// Also promote if the copy lacks the source's schemas, ACLs or share groups.
+        #[arg(long)]
+        allow_incomplete: bool,
     },
     /// Let producers write to the source again, after a promotion was given up. If the destination is lost, give the source as -b too.
     Unfence {
@@ -289,14 +298,16 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
         is_json: output.form() == OutputFormat::Json,
     };
     match command {
-        Command::Create { name, source, config, topics, exclude, throttle } => {
+        Command::Create { name, source, config, topics, exclude, throttle, no_acls } => {
             let mut mirror = NewMirror::default();
             (mirror.source, mirror.properties) = (source, config.for_brokers()?);
             (mirror.topics, mirror.exclude, mirror.throttle) = (topics, exclude, throttle);
+            mirror.no_acls = no_acls;
             let source = source::probe(&mirror).await?;
             mirror.source_cluster_id = source.as_ref().map(Cluster::cluster_id);
             let mut warnings = Vec::new();
             if let Some(source) = &source {
+                cx.admin.complete_mirror(source, &mut mirror).await?;
                 let filter = TopicFilter::new(mirror.topics.as_deref(), mirror.exclude.as_deref())?;
                 warnings = cx.admin.review_mirror(source, &filter).await;
             }
@@ -357,15 +368,24 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
             text += if yes { "" } else { switch::ADD_YES };
             cx.print(&json!({ "mirror": name, "deleted": yes, "read_only": left }), &text);
         }
-        Command::Failover { switch, some, skip_active_groups, latest, allow_outdated_topics } => {
+        Command::Failover {
+            switch,
+            some,
+            skip_active_groups,
+            latest,
+            allow_outdated_topics,
+            allow_incomplete,
+        } => {
             let mut options = ReleaseOptions::default();
             options.skip_active_groups = skip_active_groups;
-            options.latest = latest;
+            (options.latest, options.allow_incomplete) = (latest, allow_incomplete);
             cx.failover(&switch, &some.selection(), options, allow_outdated_topics).await?
         }
-        Command::Promote { switch, some, source, config, skip_active_groups } => {
+        Command::Promote { switch, some, source, config, skip_active_groups, allow_incomplete } => {
+            let mut options = ReleaseOptions::default();
+            (options.skip_active_groups, options.allow_incomplete) = (skip_active_groups, allow_incomplete);
             let source = cx.source(&switch.name, source, &config).await?;
-            cx.promote(&switch, &some.selection(), &source, skip_active_groups).await?;
+            cx.promote(&switch, &some.selection(), &source, options).await?;
         }
         Command::Unfence { name, some, source, config, yes } => {
             cx.unfence(&name, &some.selection(), &cx.source(&name, source, &config).await?.1, yes).await?

@@ -42,6 +42,15 @@ impl Context {
                 show::names(plan.outdated.keys())
             ));
         }
+        if let Some(plan) =
+            plan.as_ref().filter(|plan| !(plan.missing.is_empty() || allow_outdated || latest))
+        {
+            return Err(format!(
+                "nothing was released, because these topics of the source have no copy: {}\n    next: add --allow-outdated-topics, \
+                 or name them with --exclude",
+                show::names(&plan.missing)
+            ));
+        }
         if let Some(plan) = plan.as_ref().filter(|plan| !(plan.incomplete.is_empty() || allow_outdated)) {
             return Err(format!(
                 "nothing was released, because {}\n    next: if the source is still there, let the failback and the mirror finish; \
@@ -58,7 +67,13 @@ impl Context {
             self.bootstrap
         );
         self.print(&json!({ "mirror": name, "plan": plan, "released": topics }), &text);
-        Ok(())
+        match plan.filter(|plan| !plan.offline.is_empty()) {
+            Some(plan) => Err(format!(
+                "these topics are still read-only: {}\n    next: start their brokers, and run the command again",
+                show::names(plan.offline.keys())
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Says how many topics a release has made writable, and which ones the mirror still has.
@@ -79,7 +94,7 @@ impl Context {
         switch: &Switch,
         selection: &Selection,
         (address, source): &(String, Cluster),
-        skip_active_groups: bool,
+        options: ReleaseOptions,
     ) -> Result<(), String> {
         let name = &switch.name;
         let fence = self.admin.describe_fence_of(name, selection, source).await?;
@@ -98,7 +113,7 @@ impl Context {
         let undo = format!("ottla mirror unfence {name} -b {} --source {address} --yes", self.bootstrap);
         let done = match self
             .admin
-            .promote_of(name, selection, source, skip_active_groups, seconds(switch.timeout), &mut progress)
+            .promote_of(name, selection, source, options, seconds(switch.timeout), &mut progress)
             .await
         {
             Ok(done) => done,
