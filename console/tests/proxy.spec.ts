@@ -77,7 +77,7 @@ async function useConsole(page: Page, topic: string) {
 }
 
 test.describe('without authentication', () => {
-  test.use({ clusterOptions: { properties: { 'ottla.ops.hosts': LISTED } } });
+  test.use({ clusterOptions: { properties: { 'ottla.ops.hosts': LISTED, 'ottla.ops.anonymous': 'all' } } });
 
   const prefix = (location: string) => `location ${location} { proxy_pass http://${NODE}/; }`;
   const setups = [
@@ -90,8 +90,9 @@ test.describe('without authentication', () => {
     ['a prefix, configured without its slash', prefix('/kafka'), 'http://localhost', '/kafka'],
   ];
   for (const [index, [name, locations, origin, path]] of setups.entries())
-    test(`reads and changes with ${name}`, async ({ page, nginx }) => {
-      await page.goto(`${await nginx(locations, origin)}${path}#/topics`);
+    test(`reads and changes with ${name}`, async ({ page, cluster, nginx }) => {
+      await page.goto(`${await nginx(locations, origin)}${path}#token=${cluster.token()}`);
+      await page.getByRole('link', { name: 'Topics', exact: true }).click();
       await useConsole(page, `open-${index}`);
     });
 
@@ -103,6 +104,8 @@ test.describe('without authentication', () => {
       [...groups, 'kept'].map((group) => ({ group, topic: 'read', offsets: [0] })),
     );
     const url = await nginx(prefix('/kafka/'), 'http://localhost');
+    await page.goto(`${url}/kafka/#token=${cluster.token()}`);
+    await expect(page).toHaveURL(`${url}/kafka/#/`);
     for (const group of groups) {
       await page.goto(`${url}/kafka/#/groups/${encodeURIComponent(group)}/offsets`);
       await button(page, 'Delete group').click();
@@ -126,10 +129,15 @@ test.describe('without authentication', () => {
     await page.goto(await nginx(`${ALONE} location /api/ { return 502; }`, 'http://localhost'));
     await expect(page.getByRole('alert')).toContainText(/This node does not respond.*HTTP 502/);
 
-    await page.goto(`${await nginx(fromGuide('console.md'), `http://${LISTED}`)}/kafka/#/topics`);
-    await expect(page.getByRole('link', { name: 'shown' })).toBeVisible();
-    await expect(button(page, 'Create topic')).toBeDisabled();
-    await expect(button(page, 'Create topic')).toHaveAttribute('title', /only from the node’s own machine/);
+    for (const [locations, path] of [
+      [fromGuide('console.md'), '/kafka/'],
+      [ALONE, '/'],
+    ]) {
+      await page.goto(`${await nginx(locations, `http://${LISTED}`)}${path}#/topics`);
+      await expect(page.getByRole('link', { name: 'shown' })).toBeVisible();
+      await expect(button(page, 'Create topic')).toBeDisabled();
+      await expect(button(page, 'Create topic')).toHaveAttribute('title', /need the node’s token/);
+    }
   });
 
   for (const host of ['localhost', LISTED])
@@ -141,7 +149,7 @@ test.describe('without authentication', () => {
       await page.goto(origin).finally(() => server.close());
       for (const locations of [ALONE, HOST]) {
         const url = `${await nginx(locations, `http://${host}`)}/api/topics/foreign/create`;
-        const attempts: RequestInit[] = [{ mode: 'no-cors' }, { headers: { 'x-ottla-console': '1' } }];
+        const attempts: RequestInit[] = [{ mode: 'no-cors' }, { headers: { 'x-ottla-console': cluster.token() } }];
         for (const init of attempts)
           await page.evaluate(
             ({ url, init }) => fetch(url, { method: 'POST', body: '{}', ...init }).then(String, String),

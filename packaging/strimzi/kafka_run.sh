@@ -47,7 +47,6 @@ host=127.0.0.1
 [ "${KAFKA_JMX_EXPORTER_ENABLED-}" != true ] || host=0.0.0.0
 set -- --override "ottla.ops.listener=$host:9404"
 grep -q '^ottla\.ops\.open=' "$config" || set -- "$@" --override ottla.ops.open=health,metrics
-grep -q '^ottla\.ops\.anonymous=' "$config" || set -- "$@" --override ottla.ops.anonymous=local
 
 export OTTLA_LOG_FILE=off
 [ ! -f "$given/log4j2.properties" ] || export OTTLA_LOG4J_FILE="$given/log4j2.properties"

@@ -1,6 +1,7 @@
 // Requests to the node's JSON API, typed by its OpenAPI description.
 import { defineText, queryString } from '../lib';
 import { Store } from '../lib/store';
+import { changeToken } from '../lib/token';
 import type { components, paths } from './schema';
 
 type Method = 'get' | 'post';
@@ -107,7 +108,7 @@ async function errorOf(response: Response): Promise<ApiError> {
 
 /** Sends a request, and throws an `ApiError` unless it succeeds. `path` is below the page, which a proxy may move. */
 export async function send(path: string, init: RequestInit = {}): Promise<Response> {
-  const headers = { 'x-ottla-console': '1', ...init.headers };
+  const headers = { 'x-ottla-console': changeToken() ?? '1', ...init.headers };
   const response = await fetch(`.${path}`, { ...init, headers }).catch(unreachable);
   if (response.status === 401) needsLogin.set(true);
   if (!response.ok) throw await errorOf(response);

@@ -1,6 +1,7 @@
 // Addresses of the form `#/topics/NAME?search=x`, and the state that pages keep in them.
 import type { ComponentChildren } from 'preact';
 import { Store, useStore } from './store';
+import { takeToken } from './token';
 
 export type Parts = readonly (string | number)[];
 export type QueryValues = Record<string, string | number | boolean | null | undefined>;
@@ -27,9 +28,11 @@ function parse(hash: string): { parts: string[]; query: Record<string, string | 
   };
 }
 
+takeToken();
 const current = new Store(parse(location.hash));
 const readAddress = () => current.set(parse(location.hash));
-addEventListener('hashchange', readAddress);
+// A token changes what the session may do.
+addEventListener('hashchange', () => (takeToken() ? location.reload() : readAddress()));
 
 export const useLocation = () => useStore(current);
 

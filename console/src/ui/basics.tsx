@@ -83,7 +83,7 @@ export function Button({
 export function useChangeDenied(): string | undefined {
   const session = useSession();
   if (session.can_change) return undefined;
-  return session.is_read_only ? t.readOnly : t.localOnly;
+  return session.is_read_only ? t.readOnly : t.needsToken;
 }
 
 export function ChangeButton(props: ButtonProps) {

@@ -12,7 +12,8 @@ export const t = defineText(
     typeName: (name: string) => `Type ${name} to confirm`,
     changed: 'The change was made.',
     readOnly: 'This console is read-only (ottla.ops.read.only).',
-    localOnly: 'Without a login, changes are accepted only from the node’s own machine.',
+    needsToken:
+      'Changes need the node’s token. Open the console at #token=TOKEN, with the text of the file console.token in the node’s metadata log directory.',
     failed: 'Could not load this data',
     notFound: 'Not found',
     forbidden: 'Access denied',
@@ -36,7 +37,8 @@ export const t = defineText(
     typeName: (name) => `확인을 위해 ${name} 입력`,
     changed: '변경했습니다.',
     readOnly: '이 콘솔은 읽기 전용입니다(ottla.ops.read.only).',
-    localOnly: '로그인이 없으면 노드와 같은 머신에서만 변경할 수 있습니다.',
+    needsToken:
+      '변경하려면 노드의 토큰이 필요합니다. 노드의 메타데이터 로그 디렉터리에 있는 console.token 파일의 내용을 넣어 #token=TOKEN 주소로 콘솔을 여세요.',
     failed: '데이터를 불러오지 못했습니다',
     notFound: '찾을 수 없습니다',
     forbidden: '접근이 거부되었습니다',

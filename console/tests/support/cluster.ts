@@ -209,6 +209,13 @@ export class Cluster {
     return `http://localhost:${port}`;
   }
 
+  /** The token that permits changes through a node's console, or `1` if the node has none. */
+  token(id = this.nodes.find((node) => node.port)?.id): string {
+    const dir = this.nodes.find((node) => node.id === id)?.dir ?? '';
+    const file = [dir, join(dir, 'data')].map((it) => join(it, 'console.token')).find(existsSync);
+    return file ? readFileSync(file, 'utf8').trim() : '1';
+  }
+
   /** Returns whether a URL belongs to the console of one of the nodes. */
   serves = ({ hostname, port }: URL) =>
     ['localhost', '127.0.0.1'].includes(hostname) && this.everUsedPorts.has(Number(port));
@@ -265,7 +272,7 @@ export class Cluster {
 
   /** Calls the JSON API, with POST if there is a body. Throws unless the request succeeds. */
   async api(path: string, { body, user = 'admin' }: { body?: unknown; user?: string } = {}) {
-    const headers: Record<string, string> = { 'x-ottla-console': '1', 'content-type': 'application/json' };
+    const headers: Record<string, string> = { 'x-ottla-console': this.token(), 'content-type': 'application/json' };
     if (this.options.secure) headers.authorization = `Basic ${btoa(`${user}:${this.password(user)}`)}`;
     const method = body === undefined ? 'GET' : 'POST';
     const response = await fetch(this.url() + path, { method, headers, body: JSON.stringify(body) });

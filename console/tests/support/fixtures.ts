@@ -75,6 +75,12 @@ export const test = base.extend<TestFixtures, WorkerFixtures>({
       if (url.protocol !== 'blob:' && !cluster.serves(url) && !allowedOrigins.has(url.origin))
         problems.push(`request to ${url}`);
     });
+    // As if the user had opened each node's link.
+    const tokens = cluster.nodes.flatMap(({ id, operations_port: port }) => (port ? [[port, cluster.token(id)]] : []));
+    await context.addInitScript((byPort) => {
+      const token = byPort[location.port];
+      if (token) localStorage.setItem('ottla.token./', token);
+    }, Object.fromEntries(tokens));
     if (process.env.CONSOLE_FROM_SOURCE) await serveFromSource(context, cluster);
     await use(context);
     expect(problems, 'page errors, CSP violations and requests to other origins').toEqual([]);

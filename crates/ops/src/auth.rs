@@ -120,7 +120,7 @@ pub(crate) enum AuthError {
     InvalidCredentials,
     /// There were too many failed logins from this address. Retry after the delay.
     RateLimited(Duration),
-    /// Credentials arrived from a remote host in clear text although the port supports TLS.
+    /// Credentials would arrive from a remote host in clear text.
     TlsRequired,
     /// ACLs restrict the user by host, and brokers would see the node's address instead of the client's.
     RestrictedHost(IpAddr),
@@ -145,7 +145,7 @@ impl fmt::Display for AuthError {
                 write!(f, "too many failed logins: try again in {} s", wait.as_secs() + 1)
             }
             AuthError::TlsRequired => {
-                f.write_str("credentials are not accepted over an unencrypted connection: use https, also between a proxy and this node")
+                f.write_str("credentials are not accepted over an unencrypted connection: use https, also between a proxy and this node. That needs a listener with a certificate; on a trusted network, set ottla.ops.cleartext.credentials.enable=true")
             }
             AuthError::RestrictedHost(address) => write!(
                 f,
@@ -176,6 +176,7 @@ struct SessionEntry {
 /// The authenticator and session store.
 pub(crate) struct Sessions {
     node: Arc<dyn LocalNode>,
+    allows_cleartext: bool,
     readers: ReaderPermits,
     anonymous: Arc<ConsoleUser>,
     entries: Mutex<HashMap<Key, SessionEntry>>,
@@ -189,6 +190,7 @@ impl Sessions {
         let readers = ReaderPermits::default();
         let anonymous = ConsoleUser::new(None, ClusterClient::new(node.clone(), readers.clone()));
         Sessions {
+            allows_cleartext: node.console().allows_cleartext_credentials,
             node,
             readers,
             anonymous,
@@ -222,6 +224,7 @@ impl Sessions {
             return Ok(self.anonymous.clone());
         }
         if let Some(authorization) = text(&head.headers, AUTHORIZATION.as_str()) {
+            self.check_encryption(from)?;
             let key = Key::Password(authorization.to_owned());
             if let Some(caller) = self.known(&key).await {
                 return Ok(caller);
@@ -240,7 +243,14 @@ impl Sessions {
         if self.node.token_listeners().is_empty() {
             self.sasl_listeners("")?;
         }
+        // Nor if they would be refused, after they have crossed the network.
+        self.check_encryption(from)?;
         Err(AuthError::MissingCredentials)
+    }
+
+    fn check_encryption(&self, from: Peer) -> Result<(), AuthError> {
+        let is_safe = from.is_encrypted || from.address.to_canonical().is_loopback();
+        if is_safe || self.allows_cleartext { Ok(()) } else { Err(AuthError::TlsRequired) }
     }
 
     /// Verifies the user's credentials immediately. Call this before any change to the cluster.
@@ -362,9 +372,7 @@ impl Sessions {
         if listeners.is_empty() {
             return Err(self.sasl_listeners("").err().unwrap_or(AuthError::InvalidCredentials));
         }
-        if !from.is_encrypted && !from.address.to_canonical().is_loopback() && self.node.tls().is_some() {
-            return Err(AuthError::TlsRequired);
-        }
+        self.check_encryption(from)?;
         let _permit = self.login_permits.acquire().await;
         if let Some(wait) = self.throttle.lock().await.wait(from.address, self.start.elapsed()) {
             return Err(AuthError::RateLimited(wait));

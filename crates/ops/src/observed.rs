@@ -40,6 +40,8 @@ pub struct PublicEndpoints {
 pub struct ConsoleSettings {
     /// Whether every change is rejected (`ottla.ops.read.only`).
     pub read_only: bool,
+    /// Whether other hosts may send passwords and tokens without TLS (`ottla.ops.cleartext.credentials.enable`).
+    pub allows_cleartext_credentials: bool,
     /// The address of a schema registry with Confluent's API (`ottla.ops.schema.registry.url`).
     pub schema_registry_url: Option<String>,
     /// The registry's `user:password` (`ottla.ops.schema.registry.user.info`).
@@ -107,6 +109,11 @@ pub trait LocalNode: Send + Sync + 'static {
     /// metrics are served to them either way.
     fn allows_remote_anonymous(&self) -> bool {
         true
+    }
+
+    /// Returns whether `token` permits changes on a node that requires no authentication.
+    fn is_change_token(&self, _token: &[u8]) -> bool {
+        false
     }
 
     /// Returns the console's configuration. It is read once, when the port starts.

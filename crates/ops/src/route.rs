@@ -29,7 +29,7 @@ const QUERIES: usize = 32;
 /// The time limit for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
-const REMOTE_CHANGE_DENIED: &str = "this node has no authentication, so changes are accepted only from its own machine: use the command-line tools from other hosts, or enable SASL";
+const TOKEN_REQUIRED: &str = "this node has no authentication, so a change needs the token in the file console.token of its metadata log directory: send it as the header X-Ottla-Console, or open the console at /#token=TOKEN";
 const READ_ONLY: &str =
     "this console is read-only (ottla.ops.read.only=true): use the command-line tools to make changes";
 
@@ -218,11 +218,12 @@ impl RequestContext<'_> {
         };
         let caller = match self.caller().await {
             // The node's own metrics are public here.
-            Err(AuthError::MissingCredentials | AuthError::NoSaslListener | AuthError::NotStarted)
-                if node.public_endpoints().metrics =>
-            {
-                self.shared.sessions.anonymous().clone()
-            }
+            Err(
+                AuthError::MissingCredentials
+                | AuthError::NoSaslListener
+                | AuthError::NotStarted
+                | AuthError::TlsRequired,
+            ) if node.public_endpoints().metrics => self.shared.sessions.anonymous().clone(),
             // The node's own metrics are open there; those of the cluster would be read with the node's address.
             Err(AuthError::RestrictedHost(_))
                 if !node.requires_authentication() || node.public_endpoints().metrics =>
@@ -252,7 +253,9 @@ impl RequestContext<'_> {
         };
         let change_denied = self.change_denied(&caller);
         if route.kind == RouteKind::Change {
-            if let Some(why) = change_denied {
+            // A preview changes nothing, so this machine needs no token for one.
+            let is_local_preview = self.target.has("dry_run") && guard::is_local(self.head, self.from);
+            if let Some(why) = change_denied.filter(|why| *why != TOKEN_REQUIRED || !is_local_preview) {
                 return Ok(failure(ApiError::new(StatusCode::FORBIDDEN, why)));
             }
             self.shared.sessions.confirm(&caller).await?;
@@ -300,8 +303,10 @@ impl RequestContext<'_> {
         if self.shared.settings.read_only {
             return Some(READ_ONLY);
         }
-        // Without authentication, more hosts may reach this port than can reach the brokers.
-        (caller.user.is_none() && !guard::is_local(self.head, self.from)).then_some(REMOTE_CHANGE_DENIED)
+        // The address proves nothing: a proxy or a tunnel makes every visitor a local client.
+        let token = self.head.headers.get(CONSOLE_HEADER);
+        let has_token = || token.is_some_and(|token| self.shared.node.is_change_token(token.as_bytes()));
+        (caller.user.is_none() && !has_token()).then_some(TOKEN_REQUIRED)
     }
 }
 

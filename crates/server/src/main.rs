@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod addresses;
+mod console_token;
 mod daemon;
 mod dev;
 mod doctor;

@@ -1,6 +1,7 @@
 //! Binds the operations port (console, metrics, health checks) and connects it to the node.
 
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -12,10 +13,11 @@ use ottla_ops::{
     Bound, ConsoleSettings, HistogramSample, LocalEndpoint, LocalNode, MetricSample, NodeStatus, Ops,
     PublicEndpoints, RestartCheck, SaslListener, SchemaRegistryRequest, State,
 };
+use subtle::ConstantTimeEq as _;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{info, warn};
 
-use crate::{port_owner, process};
+use crate::{console_token, port_owner, process};
 
 /// The adapter through which the operations port reads the node. It reports a fixed status until the node
 /// exists.
@@ -28,6 +30,9 @@ struct NodeAdapter {
     allows_remote_anonymous: bool,
     metric_names: String,
     console: ConsoleSettings,
+    /// The directory of the change token, if the port is open.
+    token_dir: Option<PathBuf>,
+    change_token: OnceLock<String>,
 }
 
 /// The operations port, bound but not serving yet.
@@ -99,6 +104,8 @@ impl Port {
                 .is_some_and(|it| it == "all"),
             metric_names,
             console: console_settings(config),
+            token_dir: bound.is_some().then(|| config.dirs.metadata.clone().into()),
+            change_token: OnceLock::new(),
         };
         Ok(Port { bound, names, view: Arc::new(view) })
     }
@@ -133,7 +140,19 @@ impl Port {
     /// Returns a callback that attaches the node to the port once the node exists.
     pub(crate) fn node_attacher(&self) -> impl FnOnce(&Arc<Node>) + use<> {
         let view = self.view.clone();
-        move |node| drop(view.node.set(Arc::downgrade(node)))
+        move |node| {
+            // Only now is the directory known to be this node's.
+            if let Some(dir) = view.token_dir.as_ref().filter(|_| !view.requires_authentication) {
+                match console_token::read_or_create(dir) {
+                    Ok(token) => drop(view.change_token.set(token)),
+                    Err(error) => warn!(
+                        "the console accepts no changes until the next start: failed to write its token to {}: {error}",
+                        dir.display()
+                    ),
+                }
+            }
+            drop(view.node.set(Arc::downgrade(node)));
+        }
     }
 }
 
@@ -149,6 +168,7 @@ fn write_address_file(address: SocketAddr) {
 fn console_settings(config: &NodeConfig) -> ConsoleSettings {
     let (settings, mut console) = (config.settings(), ConsoleSettings::default());
     console.read_only = settings.boolean("ottla.ops.read.only");
+    console.allows_cleartext_credentials = settings.boolean("ottla.ops.cleartext.credentials.enable");
     console.schema_registry_url = settings.text("ottla.ops.schema.registry.url");
     console.schema_registry_user_info = settings.text("ottla.ops.schema.registry.user.info");
     console
@@ -219,6 +239,10 @@ impl LocalNode for NodeAdapter {
 
     fn allows_remote_anonymous(&self) -> bool {
         self.allows_remote_anonymous
+    }
+
+    fn is_change_token(&self, token: &[u8]) -> bool {
+        self.change_token.get().is_some_and(|own| own.as_bytes().ct_eq(token).into())
     }
 
     fn console(&self) -> ConsoleSettings {

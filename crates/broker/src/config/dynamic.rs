@@ -9,6 +9,7 @@ use ottla_config::{NodeConfig, Overrides, Problem};
 use ottla_metadata::Image;
 use ottla_metadata::features::FeatureSet;
 use ottla_metadata::image::ConfigResource;
+use ottla_metadata::image::config::DELETED_TOPIC_PREFIX;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 
@@ -98,7 +99,12 @@ impl DynamicConfig {
     /// Applies the cluster-wide and per-broker configs in `image` and returns the new effective
     /// configuration.
     pub(crate) fn apply(&self, image: &Image) -> Arc<NodeConfig> {
-        let values = |resource| image.configs.of(&resource).map(|v| (**v).clone()).unwrap_or_default();
+        let values = |resource| -> Overrides {
+            let all = image.configs.of(&resource).into_iter().flat_map(|values| values.iter());
+            // These configure nothing, and DescribeConfigs must not reveal the names in them.
+            let settings = all.filter(|(key, _)| !key.starts_with(DELETED_TOPIC_PREFIX));
+            settings.map(|(key, value)| (key.clone(), value.clone())).collect()
+        };
         self.set(values(ConfigResource::cluster()), values(ConfigResource::broker(self.node_id())))
     }
 

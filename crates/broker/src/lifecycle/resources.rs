@@ -45,6 +45,11 @@ pub(crate) fn request_bytes(config: &NodeConfig) -> usize {
     configured.filter(|bytes| *bytes > 0).unwrap_or_else(|| memory_bytes() / 4)
 }
 
+/// Returns the memory for responses that wait for their clients.
+pub(crate) fn response_bytes() -> usize {
+    memory_bytes() / 8
+}
+
 /// Returns the memory for records that wait for slow disks, in all log directories together.
 pub(crate) fn queued_write_bytes() -> usize {
     memory_bytes() / 8

@@ -23,6 +23,7 @@ use crate::network::ConnectionHandle;
 use crate::network::inbox::Inbox;
 use crate::network::request_timer::{RequestTimer, TimedRequest};
 use crate::network::transport::Transport;
+use crate::network::unsent::Unsent;
 use crate::reply::outbox::{Outbox, SendError};
 use crate::reply::{CloseReason, Outcome, Pending, Reply};
 use crate::request::memory::FREE_BYTES;
@@ -47,6 +48,7 @@ const MAX_PIPELINED_PRODUCE: usize = 64;
 /// An open client connection.
 pub(crate) struct Connection {
     thread: Arc<NetThread>,
+    unsent: Arc<Unsent>,
     stream: Transport,
     context: Arc<RequestContext>,
     handle: Arc<ConnectionHandle>,
@@ -72,6 +74,8 @@ enum Drained {
     Muted,
     /// The send queue is full and must be flushed first.
     Full,
+    /// The next frame must wait until other connections' responses take less memory.
+    Starved,
     /// The last response closes the connection.
     Ended,
 }
@@ -80,6 +84,7 @@ impl Connection {
     /// Creates a connection. `ahead` holds the bytes that were read past the end of authentication.
     pub(crate) fn new(
         thread: Arc<NetThread>,
+        unsent: Arc<Unsent>,
         handle: Arc<ConnectionHandle>,
         stream: Transport,
         context: RequestContext,
@@ -90,6 +95,7 @@ impl Connection {
             timer: RequestTimer::new(thread.clone(), context.clone()),
             inbox: Inbox::new(thread.clone(), handle.clone(), ahead),
             thread,
+            unsent,
             handle,
             stream,
             context,
@@ -112,8 +118,11 @@ impl Connection {
             Err(ConnectionError::Closed(reason)) => {
                 self.log_close(&reason);
                 // Send the responses that are already queued.
-                let _ = self.stream.flush(&mut self.outbox, || ()).await;
+                let _ = self.flush().await;
             }
+            Err(ConnectionError::Evicted) => self.log_close(&CloseReason::Other(
+                "it is slow to read its responses, and other clients need their memory; give the node more memory",
+            )),
             Err(ConnectionError::Io(error)) => {
                 debug!(client = %self.context.address, %error, "connection failed")
             }
@@ -140,12 +149,27 @@ impl Connection {
         }
     }
 
+    /// Sends the queued responses, whose memory counts against the node's budget meanwhile.
+    async fn flush(&mut self) -> Result<(), ConnectionError> {
+        let bytes = self.outbox.memory_bytes();
+        let sent = self.stream.flush(&mut self.outbox, || self.handle.touch(&self.thread));
+        if bytes <= FREE_BYTES {
+            return Ok(sent.await?);
+        }
+        let charge = self.unsent.charge(bytes);
+        tokio::select! {
+            biased;
+            sent = sent => Ok(sent?),
+            () = charge.evicted() => Err(ConnectionError::Evicted),
+        }
+    }
+
     async fn run(&mut self) -> Result<(), ConnectionError> {
         let mut drained = self.drain_held()?;
         loop {
             // Sending and throttling can each take long.
             self.inbox.stop_waiting();
-            self.stream.flush(&mut self.outbox, || self.handle.touch(&self.thread)).await?;
+            self.flush().await?;
             self.timer.sent();
             if self.turn_bytes >= YIELD_BYTES {
                 self.turn_bytes = 0;
@@ -155,6 +179,10 @@ impl Connection {
                 Drained::Ended => return Ok(()),
                 Drained::Full => {
                     tokio::task::yield_now().await;
+                    self.drain_held()?
+                }
+                Drained::Starved => {
+                    Box::pin(self.unsent.until_room()).await;
                     self.drain_held()?
                 }
                 Drained::Muted => Box::pin(self.wait_until_unmuted()).await?,
@@ -298,6 +326,9 @@ impl Connection {
             if self.is_blocked(frame) {
                 return Ok((used, Drained::Blocked));
             }
+            if !is_urgent(frame) && self.unsent.is_full() {
+                return Ok((used, Drained::Starved));
+            }
             if used == 0 {
                 self.timer.begin();
             }
@@ -338,6 +369,16 @@ fn is_produce(frame: &[u8]) -> bool {
     frame.first_chunk() == Some(&(ApiKey::Produce as i16).to_be_bytes())
 }
 
+/// Returns whether the request moves records or keeps a group member alive, and so never waits for response memory.
+fn is_urgent(frame: &[u8]) -> bool {
+    use ApiKey::{
+        ConsumerGroupHeartbeat, Fetch, Heartbeat, Produce, ShareGroupHeartbeat, StreamsGroupHeartbeat,
+    };
+    [Produce, Fetch, Heartbeat, ConsumerGroupHeartbeat, ShareGroupHeartbeat, StreamsGroupHeartbeat]
+        .iter()
+        .any(|api| frame.first_chunk() == Some(&(*api as i16).to_be_bytes()))
+}
+
 /// Returns the size of the first frame in `data`, or `None` if its length prefix is incomplete.
 fn frame_size(data: &[u8], max_bytes: i32) -> Result<Option<usize>, CloseReason> {
     let Some(size) = data.first_chunk::<4>() else { return Ok(None) };
@@ -349,6 +390,8 @@ fn frame_size(data: &[u8], max_bytes: i32) -> Result<Option<usize>, CloseReason>
 
 enum ConnectionError {
     Closed(CloseReason),
+    /// The queued responses must be dropped.
+    Evicted,
     Io(io::Error),
 }
 

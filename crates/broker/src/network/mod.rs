@@ -13,6 +13,7 @@ mod revoked;
 mod schema_walk;
 pub(crate) mod threads;
 mod transport;
+mod unsent;
 
 use std::collections::HashMap;
 use std::io;
@@ -38,6 +39,7 @@ use crate::request::thread::NetThread;
 use crate::security::ListenerSecurity;
 use crate::security::revocation::ClientCertificates;
 use transport::Transport;
+use unsent::Unsent;
 
 /// While other connections wait for request memory, one that has some must receive a share of its request in this time.
 const PROGRESS_PERIOD_MS: i64 = 5_000;
@@ -89,6 +91,7 @@ struct Connections {
     thread: Arc<NetThread>,
     open: Mutex<HashMap<u64, Arc<ConnectionHandle>>>,
     last: AtomicU64,
+    unsent: Arc<Unsent>,
 }
 
 /// A guard that unregisters a connection on drop.
@@ -123,11 +126,12 @@ struct Accepted {
 
 impl Connections {
     /// Starts the tasks that look after a new thread's connections.
-    fn start(thread: NetThread, event_loop: &EventLoop) -> Arc<Connections> {
+    fn start(thread: NetThread, unsent: Unsent, event_loop: &EventLoop) -> Arc<Connections> {
         let connections = Arc::new(Connections {
             thread: Arc::new(thread),
             open: Mutex::default(),
             last: AtomicU64::new(0),
+            unsent: Arc::new(unsent),
         });
         event_loop.spawn_endless(connections.thread.services.lifecycle.pause().hold());
         event_loop.spawn_endless(fetch::run_timers(connections.thread.fetch.clone()));
@@ -165,7 +169,7 @@ impl Connections {
         });
         let entry = Entry { connections: self.clone(), number: self.last.fetch_add(1, Ordering::Relaxed) };
         self.open.lock().insert(entry.number, handle.clone());
-        let open = handle.clone();
+        let (open, unsent) = (handle.clone(), self.unsent.clone());
         let serve = async move {
             let stream = match configure(stream, &thread, unsent_bytes) {
                 Ok(stream) => stream,
@@ -181,7 +185,7 @@ impl Connections {
                 return;
             }
             stream.limit_buffering(unsent_bytes);
-            Connection::new(thread, open, stream, context, ahead).serve().await;
+            Connection::new(thread, unsent, open, stream, context, ahead).serve().await;
         };
         // Boxed, because a future that is moved into another takes its space twice.
         let serve = Box::pin(serve);

@@ -8,6 +8,7 @@ use ottla_event_loop::{EventLoop, Pool, Watchdog};
 use ottla_protocol::Listener;
 use tracing::info;
 
+use super::unsent::{ResponseBudget, Unsent};
 use super::{Accepted, Connections};
 use crate::lifecycle::resources;
 use crate::request::memory::SharedPools;
@@ -24,6 +25,7 @@ pub(crate) struct NetworkThreads {
     services: Arc<Services>,
     watchdog: Arc<Watchdog>,
     pools: SharedPools,
+    responses: Arc<ResponseBudget>,
     /// The pool of `threads`.
     loops: Pool,
     /// `num.network.threads`
@@ -63,6 +65,7 @@ impl NetworkThreads {
             services,
             watchdog,
             pools: SharedPools::new(resources::request_bytes(&config)),
+            responses: ResponseBudget::new(resources::response_bytes()),
             loops: Pool::default(),
             max_threads: resources::network_threads(&config),
             threads: Vec::new(),
@@ -81,7 +84,9 @@ impl NetworkThreads {
         let thread = NetThread::new(self.services.clone(), pools.for_thread(threads), &name);
         let event_loop = EventLoop::start_in(loops, name, &self.watchdog)?;
         thread.metrics.watch(Box::new(event_loop.load_probe()));
-        let connections = Connections::start(thread, &event_loop);
+        // The controller's own thread has a share too, so that clients cannot hold up its requests.
+        let unsent = Unsent::new(self.responses.clone(), self.max_threads + 1);
+        let connections = Connections::start(thread, unsent, &event_loop);
         Ok(NetworkThread { event_loop, connections, sampled: (Instant::now(), Duration::ZERO), load: 0 })
     }
 

@@ -61,8 +61,11 @@ impl Services {
         if config.roles.broker && self.lifecycle.phase() >= Phase::Running {
             let (image, default) = (self.metadata.image(), config.topic_defaults.min_insync_replicas);
             let partitions = image.topics.iter().flat_map(|topic| {
-                let min_isr = image.effective_min_isr(topic, own, default);
-                topic.partitions.iter().map(move |(_, partition)| (partition, min_isr))
+                let image = &image;
+                topic
+                    .partitions
+                    .values()
+                    .map(move |it| (it, image.effective_min_isr(topic, it, own, default)))
             });
             check_partitions(partitions, own, &mut check);
         }

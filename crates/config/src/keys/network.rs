@@ -41,8 +41,10 @@ keys! {
         "Maximum partitions in one DescribeTopicPartitions response.";
     Int "num.network.threads" = "3", AtLeast(1.0), High, ClusterWide, Served,
         "Number of threads that read requests, handle them and write responses. They serve all broker listeners. If not set, Ottla uses one per core.";
-    String internal "ottla.ops.anonymous" = "all", OneOf(&["all", "local"]), Low, ReadOnly, Served,
+    String internal "ottla.ops.anonymous" = "local", OneOf(&["all", "local"]), Low, ReadOnly, Served,
         "Not in Kafka. The hosts that may use the console and the API if the node requires no authentication: all, or local (loopback only). Probes and /metrics are not restricted.";
+    Boolean internal "ottla.ops.cleartext.credentials.enable" = "false", Any, Low, ReadOnly, Served,
+        "Not in Kafka. Whether the operations port accepts passwords and tokens from other hosts without TLS.";
     Int "producer.purgatory.purge.interval.requests" = "1000", Any, Medium, ReadOnly,
         NoEffect("completed requests leave no purgatory entries"),
         "Number of completed produce requests between purges of their purgatory.";

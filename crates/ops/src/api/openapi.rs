@@ -30,7 +30,7 @@ pub(super) fn describe(routes: &[Route]) -> Value {
             "version": env!("CARGO_PKG_VERSION"),
             "description": format!(
                 "The API behind Ottla's web console. Requests run with the caller's own Kafka credentials. \
-                 Every POST needs the header `{CONSOLE_HEADER}: 1`."
+                 Every POST needs the header `{CONSOLE_HEADER}: 1`. Without authentication, a change needs the node's token in place of the 1."
             ),
         },
         "security": [{}, {"basic": []}, {"bearer": []}],

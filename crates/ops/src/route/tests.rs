@@ -63,7 +63,13 @@ impl LocalNode for SecuredNode {
 
 const HERE: Peer = Peer { address: std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), is_encrypted: false };
 
+const TOKEN: &str = "the-token";
+
 impl LocalNode for UnsecuredNode {
+    fn is_change_token(&self, token: &[u8]) -> bool {
+        token == TOKEN.as_bytes()
+    }
+
     fn status(&self) -> NodeStatus {
         self.0.clone()
     }
@@ -98,7 +104,7 @@ fn local_get(path: &str) -> Builder {
 
 /// Marks a request as one that the console sends.
 fn from_console(request: Builder) -> Builder {
-    request.header("host", "localhost").header(CONSOLE_HEADER, "1")
+    request.header("host", "localhost").header(CONSOLE_HEADER, TOKEN)
 }
 
 fn head_of(request: Builder) -> Parts {
@@ -283,17 +289,16 @@ async fn unauthenticated_clients_get_only_public_information() {
 }
 
 #[tokio::test]
-async fn without_authentication_only_local_clients_can_make_changes() {
-    let shared = shared_of(UnsecuredNode(running()));
-    let moved = async |from: Peer, forwarded: &str| {
-        let request = from_console(Request::post("/api/groups/g/offsets?to=earliest"));
-        handle(&shared, request.header(forwarded, "10.0.0.9"), from).await.status().as_u16()
-    };
-    let other = Peer { address: "10.0.0.9".parse().expect("an address"), ..HERE };
-    let mapped = Peer { address: "::ffff:127.0.0.1".parse().expect("an address"), ..HERE };
-    // There is no cluster to change.
-    assert_eq!((moved(HERE, "x-other").await, moved(mapped, "x-other").await), (502, 502));
-    assert_eq!((moved(other, "x-other").await, moved(HERE, "x-forwarded-for").await), (403, 403));
+async fn no_password_is_requested_or_accepted_from_another_host_without_tls() {
+    let listener = Listener::start().await;
+    let shared = shared_of(secured(Some(&listener)));
+    let other = Peer { address: [10, 0, 0, 9].into(), ..HERE };
+    let login = || from_console(Request::post("/login")).header("authorization", "Basic YWxpY2U6YTpi");
+    for (from, status) in [(other, 403), (Peer { is_encrypted: true, ..other }, 401)] {
+        for request in [login(), local_get("/api/topics")] {
+            assert_eq!(handle(&shared, request, from).await.status().as_u16(), status);
+        }
+    }
 }
 
 #[tokio::test]
@@ -322,7 +327,7 @@ async fn failed_logins_are_delayed_and_rate_limited() {
         last_guess = tokio::time::Instant::now();
         guess(HERE).await;
     }
-    let other = Peer { address: "10.0.0.9".parse().expect("an address"), ..HERE };
+    let other = Peer { address: "10.0.0.9".parse().expect("an address"), is_encrypted: true };
     assert_eq!(guess(other).await, (401, true), "others are not kept out");
 }
 

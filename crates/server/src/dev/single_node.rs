@@ -33,11 +33,15 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     let ready = options.ready()?;
     logging::start(Some(&dir.join("server.log")), false).map_err(|e| e.to_string())?;
     let mut signals = Signals::listen();
+    let metadata_dir = config.dirs.metadata.clone();
     let Some(running) = start::start(config, &signals, "the configuration")? else { return Ok(()) };
     outln!("Ottla is ready in {} ms.\n", options.started.elapsed().as_millis());
     outln!("  address      localhost:{}", port);
     if let Some(ops) = &running.ops {
-        outln!("  console      http://localhost:{}/", ops.address().port());
+        outln!(
+            "  console      {}",
+            crate::console_token::link(ops.address().port(), Path::new(&metadata_dir))
+        );
     }
     let schema_registry_url = running.node.schema_registry_url();
     options.registry.print(schema_registry_url.as_deref());

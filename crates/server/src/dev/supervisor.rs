@@ -216,7 +216,7 @@ fn print_banner(
 
 /// Returns the URL of a node's console.
 fn console(node: &Node) -> Option<String> {
-    node.ops_address().map(|at| format!("http://{at}/").replace("127.0.0.1", "localhost"))
+    node.ops_address().map(|at| crate::console_token::link(at.port(), &node.data()))
 }
 
 fn describe(node: &Node) -> String {

@@ -4,6 +4,7 @@
 //! Existing data is never modified: a directory that is already formatted is either an error or skipped.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -110,7 +111,11 @@ pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| FormatError(error.to_string()))?;
     for dir in &fresh {
-        std::fs::create_dir_all(dir).map_err(|error| cannot(dir, "create", &error))?;
+        // It will have records and credentials, which no ACL protects there.
+        let parents = dir.parent().map_or(Ok(()), std::fs::create_dir_all);
+        let created =
+            parents.and_then(|()| std::fs::DirBuilder::new().recursive(true).mode(0o750).create(dir));
+        created.map_err(|error| cannot(dir, "create", &error))?;
     }
     let _locks = DirectoryLocks::of(fresh.iter().copied())?;
     let mut formatted = Vec::new();

@@ -7,6 +7,7 @@ use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_security::authorizer::{Operation, Resource};
 use ottla_status::report::{HistoryReport, NodeConnections, NodeReport, Report, TierReport, TopicsReport};
+use ottla_status::scram::ScramUser;
 
 use crate::request::Call;
 
@@ -20,10 +21,12 @@ pub(super) enum Part {
     Connections,
     Topics,
     Tier,
+    Scram,
 }
 
 impl Part {
-    const ALL: [Part; 5] = [Part::Status, Part::History, Part::Connections, Part::Topics, Part::Tier];
+    const ALL: [Part; 6] =
+        [Part::Status, Part::History, Part::Connections, Part::Topics, Part::Tier, Part::Scram];
 
     fn key(self) -> &'static str {
         match self {
@@ -32,6 +35,7 @@ impl Part {
             Part::Connections => NodeConnections::KEY,
             Part::Topics => TopicsReport::KEY,
             Part::Tier => <Option<TierReport>>::KEY,
+            Part::Scram => <Option<Vec<ScramUser>>>::KEY,
         }
     }
 }
@@ -62,6 +66,10 @@ pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigs
         Part::Connections => report_entries(&services.connections_report()),
         Part::Topics => report_entries(&services.topics_report(is_visible)),
         Part::Tier => report_entries(&services.tier.as_ref().map(|tier| tier.status_report(is_visible))),
+        Part::Scram => {
+            let entries = report_entries(&crate::handle::scram_users::export(call)).into_iter();
+            entries.map(|entry| DescribeConfigsResourceResult { is_sensitive: true, ..entry }).collect()
+        }
     }
 }
 

@@ -21,7 +21,10 @@ impl LocalNode for ReadOnlyNode {
 }
 
 async fn post(shared: &Arc<Shared>, path: &str, body: Vec<u8>, from: Peer) -> u16 {
-    let request = from_console(Request::post(path));
+    send_post(shared, from_console(Request::post(path)), body, from).await
+}
+
+async fn send_post(shared: &Arc<Shared>, request: Builder, body: Vec<u8>, from: Peer) -> u16 {
     let (head, body) = request.body(Body::new(Full::new(Bytes::from(body)))).unwrap().into_parts();
     crate::route::handle(shared, &head, body, from).await.status().as_u16()
 }
@@ -41,7 +44,18 @@ async fn every_post_but_the_record_reader_and_the_planner_is_guarded_as_a_change
     let remote = Peer { address: [10, 0, 0, 1].into(), is_encrypted: false };
     for path in &paths {
         assert_eq!(post(&read_only, path, Vec::new(), HERE).await, 403, "{path}");
-        assert_eq!(post(&writable, path, Vec::new(), remote).await, 403, "{path}");
+        for (query, from, is_denied) in
+            [("", HERE, true), ("?dry_run", HERE, false), ("?dry_run", remote, true)]
+        {
+            let visitor = Request::post(format!("{path}{query}"))
+                .header("host", "localhost")
+                .header(CONSOLE_HEADER, "1");
+            assert_eq!(
+                send_post(&writable, visitor, Vec::new(), from).await == 403,
+                is_denied,
+                "{path}{query}"
+            );
+        }
         assert_ne!(post(&writable, path, Vec::new(), HERE).await, 403, "{path}");
     }
 }

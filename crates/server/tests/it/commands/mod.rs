@@ -1,6 +1,8 @@
 //! Tests of the command-line tools against real clusters.
 
 mod admin;
+mod copies;
+mod exit_status;
 mod mirror;
 
 use std::io::Write as _;
@@ -263,8 +265,11 @@ fn records(dev: &Dev, topic: &str) -> Result<Vec<serde_json::Value>> {
 }
 
 fn records_round_trip(dev: &Dev) -> Result<()> {
-    dev.output_text(&["topic", "create", "images", "copy", "-p", "3"], b"")?;
+    dev.output_text(&["topic", "create", "images", "copy", "expiring", "-p", "3"], b"")?;
     dev.output_text(&["topic", "create", "small", "-p", "1"], b"")?;
+    for topic in ["images", "copy", "small"] {
+        dev.output_text(&["topic", "set", topic, "retention.ms=-1"], b"")?;
+    }
     let all: Vec<u8> = (0..=255).collect();
     let file = dev.dir.path().join("all-bytes");
     std::fs::write(&file, &all)?;
@@ -290,8 +295,12 @@ fn records_round_trip(dev: &Dev) -> Result<()> {
     dev.output_text(&["produce", "-t", "afresh", "-J", &path(&saved)?], b"")?;
     let afresh = records(dev, "afresh")?;
     ensure!(original == afresh, "{original:#?}\n{afresh:#?}");
+    for (topic, remedy) in [("small", "-p -1"), ("expiring", "--include-expired")] {
+        let output_text = dev.refused(&["produce", "-t", topic, "-J", &path(&saved)?])?;
+        ensure!(output_text.contains(remedy), "{output_text}");
+    }
     // The same records fit into fewer partitions. Without -t they are restored to their original topic.
-    dev.output_text(&["produce", "-t", "small", "-J"], format!("\u{feff}{text}").as_bytes())?;
+    dev.output_text(&["produce", "-t", "small", "-p", "-1", "-J"], format!("\u{feff}{text}").as_bytes())?;
     ensure!(records(dev, "small")?.len() == 4);
     dev.output_text(&["produce", "-J", "-c", "1"], text.as_bytes())?;
     ensure!(records(dev, "images")?.len() == 5);
@@ -366,7 +375,7 @@ fn only_committed_records_are_exported_and_restored(dev: &Dev) -> Result<()> {
 
 fn lines_are_read_as_they_were_saved(dev: &Dev) -> Result<()> {
     dev.output_text(&["topic", "create", "lines", "-p", "1"], b"")?;
-    dev.output_text(&["produce", "-t", "lines"], b"\xef\xbb\xbfWindows\r\nlast\r\n")?;
+    dev.output_text(&["produce", "-t", "lines"], b"\xef\xbb\xbfWindows\r\n\r\nlast\r\n\n")?;
     dev.output_text(&["produce", "-t", "lines", "-D", "\\n"], b"as it is\r\n")?;
     let output_text = dev.output_text(&["consume", "-t", "lines", "-e", "-q", "-D", "|"], b"")?;
     ensure!(output_text == "Windows|last|as it is\r|", "{output_text:?}");

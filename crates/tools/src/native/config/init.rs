@@ -34,6 +34,11 @@ impl Node {
         format!("server-{}.properties", self.id)
     }
 
+    fn is_local(&self) -> bool {
+        let address = self.host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+        self.host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
+    }
+
     fn voter(&self) -> String {
         format!("{}@{}:{}", self.id, self.host, self.controller_port)
     }
@@ -118,7 +123,7 @@ fn plan(arguments: &Init) -> Result<Vec<Node>, String> {
         });
     }
     // For a local cluster, keep the data next to the files, so that no special permissions are needed.
-    let is_local = on_host.keys().all(|host| matches!(host.as_str(), "localhost" | "127.0.0.1" | "[::1]"));
+    let is_local = nodes.iter().all(Node::is_local);
     let root = match &arguments.data_dir {
         Some(dir) => dir.trim_end_matches('/').to_owned(),
         None if is_local => std::path::absolute(&arguments.dir)
@@ -165,12 +170,14 @@ fn properties(node: &Node, nodes: &[Node], fixed: bool) -> String {
     };
     put("The controller quorum. Must be the same on every node.", &[quorum]);
     let (mut listeners, mut advertised) = (Vec::new(), Vec::new());
+    // Other hosts cannot use a node that advertises loopback, so they must not reach it either.
+    let bound = if node.is_local() { &node.host } else { "" };
     if node.broker {
-        listeners.push(format!("PLAINTEXT://:{}", node.port));
+        listeners.push(format!("PLAINTEXT://{bound}:{}", node.port));
         advertised.push(format!("PLAINTEXT://{}:{}", node.host, node.port));
     }
     if node.controller {
-        listeners.push(format!("CONTROLLER://:{}", node.controller_port));
+        listeners.push(format!("CONTROLLER://{bound}:{}", node.controller_port));
         advertised.push(format!("CONTROLLER://{}:{}", node.host, node.controller_port));
     }
     put(
@@ -250,6 +257,17 @@ mod tests {
             fixed: true,
             cluster_id: None,
             force: false,
+        }
+    }
+
+    #[test]
+    fn a_cluster_on_loopback_binds_only_loopback() {
+        for (host, bound) in
+            [("localhost", "localhost"), ("127.0.0.2", "127.0.0.2"), ("[::1]", "[::1]"), ("kafka1", "")]
+        {
+            let nodes = plan(&arguments(&[host], &[])).unwrap();
+            let line = format!("\nlisteners=PLAINTEXT://{bound}:9092,CONTROLLER://{bound}:9093\n");
+            assert!(properties(&nodes[0], &nodes, true).contains(&line), "{host}");
         }
     }
 

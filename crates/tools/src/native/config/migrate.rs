@@ -1,5 +1,7 @@
 //! `ottla config migrate FILE`: converts a ZooKeeper-mode configuration to a new KRaft configuration file.
 
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -28,7 +30,10 @@ pub(super) fn run(arguments: &Migrate) -> Result<ExitCode, String> {
             path.display()
         ));
     }
-    std::fs::write(&path, &new.text).map_err(|error| format!("{}: {error}", path.display()))?;
+    // It has the passwords of the old file.
+    let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
+    file.and_then(|mut file| file.write_all(new.text.as_bytes()))
+        .map_err(|error| format!("{}: {error}", path.display()))?;
     println!(
         "{shown} is a ZooKeeper configuration; wrote the KRaft equivalent to {} ({shown} is unchanged):",
         path.display()

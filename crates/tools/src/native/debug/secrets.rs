@@ -24,19 +24,35 @@ pub(super) fn settings(file: &Properties) -> String {
     file.entries().iter().map(|entry| line(&entry.key, &entry.value)).collect()
 }
 
-/// Redacts the credentials of every URL in `text`, as in `https://user:password@host`.
+/// Redacts the credentials, the query and the fragment of every URL in `text`, as in `https://user:password@host?key=secret`.
 pub(super) fn redact_url_credentials(text: &str) -> String {
-    let mut pieces = text.split("://");
-    let mut out = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        out.push_str("://");
-        let authority = piece.split(|letter: char| letter == '/' || letter.is_whitespace()).next();
-        match authority.unwrap_or_default().rfind('@') {
-            Some(at) => out.extend([HIDDEN, &piece[at..]]),
-            None => out.push_str(piece),
+    let is_end = |letter: char| letter.is_whitespace() || letter == '"';
+    let (mut out, mut rest) = (String::new(), text);
+    while let Some(at) = rest.find("://") {
+        out.push_str(&rest[..at + 3]);
+        rest = &rest[at + 3..];
+        // The authority and the path end at the next URL of a list.
+        let word = rest.split(is_end).next().unwrap_or_default();
+        let own = word.split("://").next().unwrap_or_default();
+        // A password may contain any character, but a path that starts with `@` has none before it.
+        let mut done = own.rfind('@').filter(|at| !own[..*at].ends_with('/')).unwrap_or(0);
+        if done > 0 {
+            out.push_str(HIDDEN);
         }
+        match own.find(['?', '#']) {
+            Some(query) => {
+                out.extend(own.get(done..=query).into_iter().chain((query >= done).then_some(HIDDEN)));
+                // In JSON, a backslash before the closing quote belongs to that.
+                done = word.trim_end_matches('\\').len();
+            }
+            None => {
+                out.push_str(&own[done..]);
+                done = own.len();
+            }
+        }
+        rest = &rest[done..];
     }
-    out
+    out + rest
 }
 
 #[cfg(test)]
@@ -71,6 +87,11 @@ mod tests {
     fn redacts_only_url_credentials() {
         for (text, left) in [
             ("a https://me:s@1@id/keys b http://ü:s@h", "a https://[hidden]@id/keys b http://[hidden]@h"),
+            (
+                "s3://k:a/b@c https://h/p?key=s&to=http://x \"http://u:s@h#s\"",
+                "s3://[hidden]@c https://h/p?[hidden] \"http://[hidden]@h#[hidden]\"",
+            ),
+            ("https://h?mail=a@b&key=s https://u:s?s@h/p", "https://[hidden] https://[hidden]"),
             ("A://h:1,B://:2 1@h:3 https://h/@me ://", "A://h:1,B://:2 1@h:3 https://h/@me ://"),
         ] {
             assert_eq!(redact_url_credentials(text), left);
