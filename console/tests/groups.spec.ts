@@ -375,7 +375,7 @@ test('previews a reset to an offset or a date, and keeps invalid input', async (
 
   const response = await fetch(`${cluster.url()}/api/groups/replay/offsets?to=earliest&topic=dated`, {
     method: 'POST',
-    headers: { 'x-ottla-console': cluster.token() },
+    headers: { 'x-ottla-console': cluster.token() ?? '' },
   });
   expect(await response.json(), 'a request without a body').toMatchObject({
     done: true,

@@ -149,7 +149,10 @@ test.describe('without authentication', () => {
       await page.goto(origin).finally(() => server.close());
       for (const locations of [ALONE, HOST]) {
         const url = `${await nginx(locations, `http://${host}`)}/api/topics/foreign/create`;
-        const attempts: RequestInit[] = [{ mode: 'no-cors' }, { headers: { 'x-ottla-console': cluster.token() } }];
+        const attempts: RequestInit[] = [
+          { mode: 'no-cors' },
+          { headers: { 'x-ottla-console': cluster.token() ?? '' } },
+        ];
         for (const init of attempts)
           await page.evaluate(
             ({ url, init }) => fetch(url, { method: 'POST', body: '{}', ...init }).then(String, String),

@@ -209,11 +209,11 @@ export class Cluster {
     return `http://localhost:${port}`;
   }
 
-  /** The token that permits changes through a node's console, or `1` if the node has none. */
-  token(id = this.nodes.find((node) => node.port)?.id): string {
+  /** The token that permits changes through a node's console. A node with authentication has none. */
+  token(id = this.nodes.find((node) => node.port)?.id): string | undefined {
     const dir = this.nodes.find((node) => node.id === id)?.dir ?? '';
     const file = [dir, join(dir, 'data')].map((it) => join(it, 'console.token')).find(existsSync);
-    return file ? readFileSync(file, 'utf8').trim() : '1';
+    return file ? readFileSync(file, 'utf8').trim() : undefined;
   }
 
   /** Returns whether a URL belongs to the console of one of the nodes. */
@@ -272,7 +272,10 @@ export class Cluster {
 
   /** Calls the JSON API, with POST if there is a body. Throws unless the request succeeds. */
   async api(path: string, { body, user = 'admin' }: { body?: unknown; user?: string } = {}) {
-    const headers: Record<string, string> = { 'x-ottla-console': this.token(), 'content-type': 'application/json' };
+    const headers: Record<string, string> = {
+      'x-ottla-console': this.token() ?? '1',
+      'content-type': 'application/json',
+    };
     if (this.options.secure) headers.authorization = `Basic ${btoa(`${user}:${this.password(user)}`)}`;
     const method = body === undefined ? 'GET' : 'POST';
     const response = await fetch(this.url() + path, { method, headers, body: JSON.stringify(body) });
