@@ -223,7 +223,7 @@ fn gap(lab: &Lab) -> Result<()> {
 
     write(&source, "orders", &["missed", "kept"])?;
     log::leader(&source, "orders", 0)?.delete_records("orders", 2)?;
-    lab.succeeds(&once)?;
+    lab.fails(&once, "deleted records before they were copied")?;
     let gaps = gaps()?;
     ensure!(gaps.len() == 1 && gaps[0].to_string().contains("orders"), "the gaps are {gaps:?}");
     lab.succeeds(&format!("restore --from URL {} --at {before} --rename orders=before --yes", at(&source)))?;

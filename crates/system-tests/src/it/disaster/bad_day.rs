@@ -344,7 +344,11 @@ fn warnings(lab: &Lab) -> Result<()> {
     let missing = ["the schemas are not mirrored"];
     prints(
         lab,
-        &format!("mirror create second {} --source {} --topics invoices", at(&new), old.bootstrap()),
+        &format!(
+            "mirror create second {} --source {} --topics invoices --exclude _schemas",
+            at(&new),
+            old.bootstrap()
+        ),
         &missing,
     )?;
     wait_for("the warning", || prints(lab, &command("status", &new), &missing))

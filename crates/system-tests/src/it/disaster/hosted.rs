@@ -158,7 +158,8 @@ fn busy(lab: &Lab) -> Result<()> {
         "kafka-acls {} --add --allow-principal User:* --operation All --topic *",
         at(&source)
     ))?;
-    let destination = lab.cluster("destination", Software::Ottla, 1)?;
+    let mut destination = lab.format("destination", Software::Ottla, 1, &settings)?;
+    destination.start_and_wait()?;
     let workload = Workload::begin(lab, &source)?;
     drill::create_mirror(lab, &source, &destination)?;
     drill::wait_for_mirror(lab, &destination)?;

@@ -1,6 +1,6 @@
 //! Expected differences for topics, configurations, brokers and quorums.
 
-use super::{DRAWN, Expected, SORTED, What, any, server, tool};
+use super::{DRAWN, Expected, FAILS, SORTED, UNDONE, What, any, server, tool};
 
 const NEWER: &str = "versions and APIs of Apache Kafka 4.4 are known, too";
 
@@ -75,7 +75,11 @@ pub const ENTRIES: &[Expected] = &[
         ]),
         "Ottla still accepts the removed option, so that old scripts work",
     ),
+    tool("kafka-get-offsets", "*--time -9", FAILS, UNDONE),
     // kafka-delete-records
+    tool("kafka-delete-records", "*/beyond.json", FAILS, UNDONE),
+    tool("kafka-delete-records", "*/none.json*", FAILS, UNDONE),
+    tool("kafka-delete-records", "*/alice.properties*", FAILS, UNDONE),
     any("kafka-delete-records", "*", What::DrawnOrder, DRAWN),
     tool(
         "kafka-delete-records",
@@ -149,6 +153,12 @@ pub const ENTRIES: &[Expected] = &[
         "*--node-id 7",
         What::Lines(&["+err| the cluster has no live node 7"]),
         "Ottla reports the cause of a timeout",
+    ),
+    tool(
+        "kafka-features",
+        "*upgrade --release-version 4.3 --dry-run",
+        What::Lines(&["-out| kraft.version can be upgraded to 1.", "+err| kraft.version stays at 0. *"]),
+        "Ottla makes a static quorum dynamic only on request (KAFKA-21426)",
     ),
     // kafka-metadata-quorum
     tool(

@@ -129,7 +129,19 @@ pub const ENTRIES: &[Expected] = &[
         ]),
         "Ottla resets an unread partition to its end; Apache's tool reports a NullPointerException",
     ),
+    tool(
+        "kafka-share-groups",
+        "*/other.csv --dry-run",
+        What::Lines(&["-out| ", "-out| Error: No reset plan for group sg-one found.", "+err| *"]),
+        "Ottla rejects a file with lines for another group; Apache's tool skips them",
+    ),
     // kafka-streams-groups
+    tool(
+        "kafka-streams-groups",
+        "*--reset-offsets --group sr-one --input-topic sr-a *",
+        What::Lines(&["-out| Error: * Group sr-one not found.", "+out| GROUP * NEW-OFFSET"]),
+        "Ottla skips a group after its first error; Apache's tool goes on to a second one",
+    ),
     tool("kafka-streams-groups", "--version", What::Lines(&["-out| 4.4.0", "+out| 4.3.1"]), VERSION),
     server("kafka-streams-groups", "*--group sr-live --members --verbose*", What::Order, MEMBERS),
     server(

@@ -70,4 +70,7 @@ pub fn all() -> impl Iterator<Item = &'static Expected> {
 }
 
 const DRAWN: &str = "Apache's tool uses the order of an immutable Java set or map, which varies between runs";
+const FAILS: What = What::Lines(&["-exit 0", "+exit 1"]);
+const UNDONE: &str =
+    "Ottla exits with 1 if it has not done all the work; Apache's tool prints the error and exits with 0";
 const SORTED: &str = "Ottla sorts what Apache's tool prints in hash map order";

@@ -1,6 +1,6 @@
 //! Expected differences for the producer, consumer and performance tools.
 
-use super::{Expected, What, server, tool};
+use super::{Expected, FAILS, UNDONE, What, server, tool};
 
 pub const ENTRIES: &[Expected] = &[
     // kafka-verifiable-*
@@ -39,6 +39,8 @@ pub const ENTRIES: &[Expected] = &[
         ]),
         "Ottla's exit status shows that the input was not sent",
     ),
+    tool("kafka-console-*", "*--topic 'bad topic'*", FAILS, UNDONE),
+    tool("kafka-console-consumer", "*{s}*--topic d-seen*", FAILS, UNDONE),
     // kafka-producer-perf-test
     tool(
         "kafka-producer-perf-test",
