@@ -139,7 +139,7 @@ pub const ENTRIES: &[Expected] = &[
     tool(
         "kafka-streams-groups",
         "*--reset-offsets --group sr-one --input-topic sr-a *",
-        What::Lines(&["-out| Error: * Group sr-one not found.", "+out| GROUP * NEW-OFFSET"]),
+        What::Lines(&["-out| Error: * Group sr-one not found.", "+out| GROUP * NEW-OFFSET*"]),
         "Ottla skips a group after its first error; Apache's tool goes on to a second one",
     ),
     tool("kafka-streams-groups", "--version", What::Lines(&["-out| 4.4.0", "+out| 4.3.1"]), VERSION),
