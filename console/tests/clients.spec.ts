@@ -12,7 +12,7 @@ test('shows the clients that push metrics after the suggested subscription', asy
   await cluster.shell((await page.locator('pre').innerText()).replace('HOST:PORT', cluster.bootstrap));
 
   const push = (id: string) =>
-    pushGauge(cluster.nodes[0].port, id, 'org.apache.kafka.producer.record.send.rate', HOSTILE, 12.5);
+    pushGauge(cluster.nodes[0], id, 'org.apache.kafka.producer.record.send.rate', HOSTILE, 12.5);
   const connections = [await push('checkout'), await push(HOSTILE)];
   const rows = page.getByRole('table', { name: 'Clients' }).locator('tbody tr');
   await expect(rows).toHaveCount(2);

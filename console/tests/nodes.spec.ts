@@ -350,6 +350,9 @@ test.describe('three brokers', () => {
     await expect(page.getByText('No run on this node is managing these moves')).toBeVisible();
     await screenshot(page, 'rebalance-orphaned');
     await button(page, 'Continue rebalance').click();
+    const throttle = dialog(page).getByRole('spinbutton');
+    expect(Number(await throttle.inputValue()), 'the throttle is kept').toBeCloseTo(Number(CRAWL), 4);
+    await throttle.fill('50');
     await reviewChange(page);
     await expect(dialog(page)).toContainText('Already moving: 2 partitions');
     await confirmChange(page, 'Start rebalance');
@@ -368,7 +371,7 @@ test.describe('three brokers', () => {
     await cluster.tool('kafka-configs', [
       '--alter',
       '--broker',
-      '3',
+      '2',
       '--add-config',
       'leader.replication.throttled.rate=1000,ottla.saved.throttle.1000.unset.unset.unset=true',
     ]);

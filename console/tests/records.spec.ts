@@ -1,5 +1,5 @@
 // The Records tab of a topic, against a real cluster.
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from '@playwright/test';
 import {
@@ -12,6 +12,7 @@ import {
   screenshot,
   test,
 } from './support';
+import { downloaded, exported, write } from './support/records';
 import { abandon, abort } from './support/transactions';
 
 const MARKUP = '<img src=x onerror=alert(1)>';
@@ -27,32 +28,11 @@ const values = (page: Page) => page.locator('.records-value > .mono');
 const summary = (page: Page) => page.locator('.records-status [role=status]');
 const open = (page: Page, topic: string, query = '') => page.goto(`/#/topics/${topic}/records?${query}`);
 
-/** Writes records in the format of `ottla produce -J`. */
-function write(cluster: Cluster, topic: string, records: object[]) {
-  const input = records.map((record) => `${JSON.stringify(record)}\n`).join('');
-  return cluster.run(['produce', '-b', cluster.bootstrap, '-t', topic, '-J'], { input });
-}
-
 /** Returns the key, value and headers of each record, as `ottla consume -J` prints them. */
 async function consume(cluster: Cluster, topic: string) {
   const output = await cluster.run(['consume', '-b', cluster.bootstrap, '-t', topic, '-o', 'beginning', '-e', '-J']);
   const records = output.split('\n').flatMap((line) => (line ? [JSON.parse(line)] : []));
   return records.map(({ partition, key, payload, headers }) => ({ partition, key, payload, headers }));
-}
-
-async function downloaded(page: Page, click: () => Promise<void>) {
-  const [download] = await Promise.all([page.waitForEvent('download'), click()]);
-  return { name: download.suggestedFilename(), bytes: readFileSync(await download.path()) };
-}
-
-async function exported(page: Page, ...choices: string[]) {
-  await button(page, 'Export').click();
-  const dialog = page.getByRole('dialog', { name: 'Export records' });
-  for (const choice of choices) await dialog.getByText(choice, { exact: true }).click();
-  const { name, bytes } = await downloaded(page, () => dialog.getByRole('button', { name: 'Export' }).click());
-  const message = await dialog.getByRole('status').textContent();
-  await page.keyboard.press('Escape');
-  return { name, text: bytes.toString(), message };
 }
 
 const order = (n: number) =>

@@ -106,10 +106,18 @@ async function errorOf(response: Response): Promise<ApiError> {
   return new ApiError(String(message || `HTTP ${response.status} ${response.statusText}`), response.status);
 }
 
+/** Returns the time limit of a request in seconds, which is a little above the node's own limit for the route. */
+function timeLimit(path: string): number {
+  if (path === '/api/session') return 10;
+  if (path === '/api/problems') return 15;
+  return /^\/api\/(reassignments\/|nodes\/\d+\/undrain)/.test(path) ? 130 : 40;
+}
+
 /** Sends a request, and throws an `ApiError` unless it succeeds. `path` is below the page, which a proxy may move. */
 export async function send(path: string, init: RequestInit = {}): Promise<Response> {
   const headers = { 'x-ottla-console': changeToken() ?? '1', ...init.headers };
-  const response = await fetch(`.${path}`, { ...init, headers }).catch(unreachable);
+  const signal = AbortSignal.any([AbortSignal.timeout(timeLimit(path) * 1000), ...(init.signal ? [init.signal] : [])]);
+  const response = await fetch(`.${path}`, { ...init, headers, signal }).catch(unreachable);
   if (response.status === 401) needsLogin.set(true);
   if (!response.ok) throw await errorOf(response);
   return response;
@@ -133,16 +141,22 @@ export async function post<P extends PostPath>(
   return (await send(address(path, params), init)).text().then(parse, unreachable);
 }
 
-/** Makes a change, or only validates and previews it. */
+/** The response to the dry run of a change. */
+export interface Previewed {
+  command: string;
+  state?: string | null;
+}
+
+/** Validates and previews a change. Given that preview, it makes the change, unless what the preview showed has changed. */
 export async function change<P extends PostPath>(
   path: P,
   params: PostParams<P>,
   body: PostBody<P>,
-  dryRun: boolean,
+  previewed?: Previewed,
 ): Promise<PostResponse<P>> {
   try {
-    return await post(path, Object.assign({}, params, { dry_run: dryRun }), body);
+    return await post(path, Object.assign({}, params, { dry_run: !previewed, if_state: previewed?.state }), body);
   } catch (error) {
-    throw !dryRun && error instanceof ApiError && error.status === 0 ? new ApiError(t.uncertain, 0) : error;
+    throw previewed && error instanceof ApiError && error.status === 0 ? new ApiError(t.uncertain, 0) : error;
   }
 }

@@ -8,6 +8,8 @@ export interface Query<T> {
   data: T | undefined;
   /** The failure of the latest attempt. `data` may still hold an earlier result. */
   error: ApiError | undefined;
+  /** The time at which `data` arrived. */
+  loadedAt?: number;
   /** Whether the first response for the current parameters is outstanding. */
   loading: boolean;
   refresh: () => void;
@@ -33,7 +35,7 @@ export function useAsync<T>(
   load: (signal: AbortSignal) => Promise<T>,
   { every = 0, enabled = true, keepPrevious = false }: QueryOptions = {},
 ): Query<T> {
-  const [state, setState] = useState<{ key: string; data?: T; error?: ApiError }>();
+  const [state, setState] = useState<{ key: string; data?: T; loadedAt?: number; error?: ApiError }>();
   const latestLoad = useRef(load);
   latestLoad.current = load;
   const reload = useRef(() => {});
@@ -49,10 +51,10 @@ export function useAsync<T>(
       const { signal } = request;
       try {
         const data = await latestLoad.current(signal);
-        if (!signal.aborted) setState({ key, data });
+        if (!signal.aborted) setState({ key, data, loadedAt: Date.now() });
       } catch (cause) {
         const error = cause instanceof ApiError ? cause : new ApiError(messageOf(cause), 0);
-        if (!signal.aborted) setState((old) => ({ key, data: old?.key === key ? old.data : undefined, error }));
+        if (!signal.aborted) setState((old) => ({ ...(old?.key === key && old), key, error }));
       }
       // The next request is timed from this response, so that requests to a slow node do not pile up.
       if (!signal.aborted && isPolling())
@@ -75,7 +77,8 @@ export function useAsync<T>(
 
   const refresh = useCallback(() => void reload.current(), []);
   if (!enabled) return { data: undefined, error: undefined, loading: false, refresh };
-  if (state?.key === key) return { data: state.data, error: state.error, loading: false, refresh };
+  if (state?.key === key)
+    return { data: state.data, loadedAt: state.loadedAt, error: state.error, loading: false, refresh };
   const isKept = keepPrevious && state && resource(state.key) === resource(key);
   return { data: isKept ? state.data : undefined, error: undefined, loading: true, refresh };
 }

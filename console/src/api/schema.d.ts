@@ -632,6 +632,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -702,6 +704,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -763,6 +767,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -840,6 +846,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1017,6 +1025,18 @@ export interface paths {
                             ignore_case?: boolean;
                         } | null;
                         /**
+                         * Format: int64
+                         * @description Only records with this timestamp or a later one, in milliseconds since 1970.
+                         * @default null
+                         */
+                        start_ms?: number | null;
+                        /**
+                         * Format: int64
+                         * @description Only records with an earlier timestamp. Timestamps need not ascend, so the rest of the log is searched too.
+                         * @default null
+                         */
+                        end_ms?: number | null;
+                        /**
                          * Format: uint
                          * @description The maximum number of records: 50 by default, at most 500. A page also ends at about 4 MiB.
                          * @default null
@@ -1073,6 +1093,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1099,6 +1121,8 @@ export interface paths {
                              * @description The version of the subject. By default, the latest.
                              */
                             version?: number | null;
+                            /** @description The message of a Protobuf schema. By default, the first. */
+                            message?: string | null;
                         } | null;
                         /** @description Null makes a tombstone. */
                         value?: {
@@ -1111,6 +1135,8 @@ export interface paths {
                              * @description The version of the subject. By default, the latest.
                              */
                             version?: number | null;
+                            /** @description The message of a Protobuf schema. By default, the first. */
+                            message?: string | null;
                         } | null;
                         headers?: {
                             key: string;
@@ -1124,6 +1150,8 @@ export interface paths {
                                  * @description The version of the subject. By default, the latest.
                                  */
                                 version?: number | null;
+                                /** @description The message of a Protobuf schema. By default, the first. */
+                                message?: string | null;
                             } | null;
                         }[];
                     };
@@ -1171,6 +1199,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1290,6 +1320,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1402,6 +1434,8 @@ export interface paths {
                     cluster_wide?: boolean | null;
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1569,6 +1603,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1638,6 +1674,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1698,6 +1736,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1874,6 +1914,8 @@ export interface paths {
                     topic?: string | null;
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -1890,14 +1932,21 @@ export interface paths {
                         /** @description Instead of `to`: the number that is added to each offset, as text. A negative shift reads records again. */
                         shift?: string | null;
                         /**
-                         * @description The topics to reset, whether or not the group has offsets in them. By default, every partition in which it
-                         *     has one is reset, except in the repartition topics of a streams group.
+                         * @description The topics to reset, whether or not the group has offsets in them. By default, every topic in which it
+                         *     has one is reset, except the repartition topics of a streams group.
                          */
                         topics?: {
                             topic: string;
                             /** @description All of the topic's partitions by default. */
                             partitions?: number[] | null;
                         }[] | null;
+                        /**
+                         * @description The `to` of each partition in a preview, in decimal, by names such as `orders-0`. If given, only these partitions are
+                         *     reset, to these offsets, so nothing that arrived after the preview is skipped.
+                         */
+                        previewed_offsets?: {
+                            [key: string]: string;
+                        } | null;
                     };
                 };
             };
@@ -1943,6 +1992,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -2000,6 +2051,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -2228,6 +2281,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -2287,6 +2342,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path: {
@@ -2443,6 +2500,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path?: never;
@@ -2504,6 +2563,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path?: never;
@@ -2821,6 +2882,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path?: never;
@@ -2903,6 +2966,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path?: never;
@@ -3036,6 +3101,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path?: never;
@@ -3098,6 +3165,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path?: never;
@@ -3205,6 +3274,8 @@ export interface paths {
                 query?: {
                     /** @description If present, with any value, the change is only validated and previewed. */
                     dry_run?: boolean;
+                    /** @description The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412. */
+                    if_state?: string;
                 };
                 header?: never;
                 path?: never;
@@ -3343,12 +3414,14 @@ export interface components {
         AffectedPartitions: {
             /** Format: uint */
             count: number;
+            /** @description The first three, as in `orders-0`. */
+            examples: string[];
             /** Format: uint */
             topic_count: number;
             /** @description The first five topics. */
             topics: string[];
             down_brokers: number[];
-            /** @description The running brokers whose replica is in an offline log directory. */
+            /** @description The running brokers whose replica is offline, because it is damaged or its log directory has failed. */
             failed_disk_brokers: number[];
             /** @description The other running brokers. */
             lagging_brokers: number[];
@@ -3379,6 +3452,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /** @description The ACLs that are added or deleted. */
             acls: components["schemas"]["AclBinding"][];
             /** @description The requested ACLs that exist already, or that do not exist in a deletion. */
@@ -3391,6 +3466,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /**
              * Format: uint
              * @description The number of reassignments that are cancelled.
@@ -3406,6 +3483,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /** @description The level before the change. */
             previous: string | null;
         };
@@ -3415,6 +3494,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             changes: components["schemas"]["ConfigKeyChange"][];
             /** @description If a value is secret: the properties file, to be written by hand, from which the command reads the new values. */
             secrets_file: string | null;
@@ -3425,6 +3506,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /** @description The topics in which the group loses its offsets. */
             topics: string[];
             /**
@@ -3439,6 +3522,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             versions: number[];
         };
         /** @description The result of a change, or its preview. */
@@ -3447,6 +3532,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
         };
         /** @description The result of a change, or its preview. */
         ChangeOfGroupReset: {
@@ -3454,6 +3541,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             done: boolean;
             partitions: components["schemas"]["GroupOffsetMove"][];
             /** @description Partitions that were not reset because they have no leader. */
@@ -3465,6 +3554,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /**
              * Format: uint
              * @description The number of partitions that change.
@@ -3498,6 +3589,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             topic: string;
             /**
              * Format: int32
@@ -3525,6 +3618,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             changes: components["schemas"]["QuotaValueChange"][];
             /** @description Whether a limit is set for an entity that matches the caller's console session. */
             may_throttle_caller: boolean;
@@ -3535,6 +3630,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /**
              * Format: int64
              * @description The number of offsets that are deleted in all partitions.
@@ -3548,11 +3645,18 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /**
              * Format: int32
              * @description The version that the schema was checked against, or null for a new subject.
              */
             previous_version: number | null;
+            /**
+             * Format: int32
+             * @description The version that already has this schema. Registering it again adds none.
+             */
+            existing_version: number | null;
             /** @description Whether the registry could not check compatibility in this dry run. It checks when the schema is registered. */
             is_unchecked: boolean;
             /**
@@ -3567,6 +3671,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /** @description The mechanisms that get their first credential. */
             created: components["schemas"]["ScramMechanism"][];
             /** @description The mechanisms whose credential is replaced or deleted. */
@@ -3582,6 +3688,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /** Format: int32 */
             partitions: number;
             /** Format: int16 */
@@ -3597,6 +3705,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /** Format: uint */
             partitions: number;
             /**
@@ -3626,6 +3736,8 @@ export interface components {
             command: string;
             /** @description Whether this is only a preview. */
             dry_run: boolean;
+            /** @description Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect. */
+            state: string | null;
             /** Format: uint */
             partitions_before: number;
             /** Format: int32 */
@@ -3659,8 +3771,11 @@ export interface components {
             brokers_up: number;
             /** Format: uint */
             voters: number;
-            /** Format: uint */
-            voters_up: number;
+            /**
+             * Format: uint
+             * @description Null if the quorum could not be described.
+             */
+            voters_up: number | null;
             /**
              * Format: int32
              * @description The active controller.
@@ -3789,6 +3904,21 @@ export interface components {
             /** Format: uint64 */
             connections: number;
         };
+        /** @description A replica that waits for its repair. */
+        DamagedReplica: {
+            /** Format: int32 */
+            node: number;
+            topic: string;
+            /** Format: int32 */
+            partition: number;
+            /**
+             * Format: int64
+             * @description The first offset that no other replica has provided. Null while the repair makes progress.
+             */
+            stuck_offset: number | null;
+            /** @description The brokers that may have that offset, but do not respond. */
+            awaited_brokers: number[];
+        };
         DecodedField: {
             /** @description JSON as text, so that no number is rounded. */
             json: string;
@@ -3803,6 +3933,10 @@ export interface components {
             cluster_id: string;
             /** @description Whether this node is only a controller, which has no data about brokers, partitions or groups. */
             is_controller_only: boolean;
+            /** @description The verdict of `ottla health`: `healthy`, `degraded`, `down` or `unreachable`. Groups do not affect it. */
+            health: string;
+            /** @description What the verdict does not cover. */
+            unchecked: components["schemas"]["Unchecked"][];
             /** @description Worst first. */
             problems: components["schemas"]["ClusterProblem"][];
             /** @description Null if the cluster could not be queried, like `figures`. */
@@ -3812,6 +3946,8 @@ export interface components {
             lag: components["schemas"]["ClusterLag"] | null;
             /** @description The nodes whose disks, warnings and traffic are unknown. */
             missing: components["schemas"]["MissingNode"][];
+            /** @description The last repairs of damaged replicas, the newest first. */
+            repairs: components["schemas"]["EndedRepair"][];
         };
         /** @description The used share of a broker's fullest disk, from 0 to 1. */
         DiskHistory: {
@@ -3857,6 +3993,18 @@ export interface components {
             size: number;
             is_cut: boolean;
         };
+        /** @description The outcome of a repair. */
+        EndedRepair: {
+            /** Format: int64 */
+            time_ms: number;
+            /** Format: int32 */
+            node: number;
+            topic: string;
+            /** Format: int32 */
+            partition: number;
+            /** @description Whether the replica goes on without records that no replica had. */
+            has_lost_records: boolean;
+        };
         /** @description The body of an error response. */
         ErrorBody: {
             /** @description A message for people. */
@@ -3889,7 +4037,7 @@ export interface components {
             racks: components["schemas"]["FailureEffect"][];
             /**
              * Format: uint
-             * @description The number of further voter failures that the quorum survives. Null if it has no majority now.
+             * @description The number of further voter failures that the quorum survives. Null if it has no majority now, or if the user may not describe it.
              */
             spare_voters: number | null;
             /** @description The running nodes whose rack is unknown, such as controller-only nodes. `racks` assumes that they survive. */
@@ -3971,7 +4119,7 @@ export interface components {
             partition: number;
             /**
              * Format: int64
-             * @description The old offset. Null only in a partition without one, which must be selected by `topics`.
+             * @description The old offset. Null in a partition without one.
              */
             from: number | null;
             /** Format: int64 */
@@ -3984,7 +4132,10 @@ export interface components {
             /** @description Whether the requested offset is outside the log, so that the log's start or end is used. */
             is_clamped: boolean;
         };
-        /** @description A group's members, and every partition that is assigned or has a committed offset. */
+        /**
+         * @description A group's members, and every partition that is assigned or has a committed offset. A group without members also lists the
+         *     other partitions of its topics.
+         */
         GroupPage: {
             name: string;
             /** @description classic, consumer, share or streams. */
@@ -4051,6 +4202,8 @@ export interface components {
              * @description The estimated age of the oldest unconsumed record.
              */
             lag_seconds: number | null;
+            /** @description Whether a member owns the partition, but the committed offset stays at a record that is over a minute old. */
+            is_stuck: boolean;
             /** @description The ID of the member that owns the partition. In a share group, one of the members that share it. */
             member: string | null;
             /**
@@ -4095,7 +4248,7 @@ export interface components {
          * @description The kinds of problem, worst first.
          * @enum {string}
          */
-        GroupProblemKind: "before_log_start" | "after_log_end" | "not_ready" | "no_members" | "unassigned" | "rebalancing" | "idle_members";
+        GroupProblemKind: "before_log_start" | "after_log_end" | "not_ready" | "stuck" | "no_members" | "unassigned" | "rebalancing" | "idle_members";
         GroupRow: {
             name: string;
             state: string;
@@ -4126,6 +4279,15 @@ export interface components {
              * @description The estimated age of the oldest unconsumed record, or null if it is not known yet.
              */
             lag_seconds: number | null;
+        };
+        HistoryGap: {
+            /** Format: int32 */
+            node: number;
+            /**
+             * Format: int64
+             * @description The end of the last period without its values.
+             */
+            until_ms: number;
         };
         /**
          * @description Consumer lag over time. It is sampled from the user's first request until 15 minutes after the last one, for the
@@ -4241,11 +4403,11 @@ export interface components {
             detail: string;
         };
         /**
-         * @description The reason why a report is not available: the node does not respond, the user lacks DESCRIBE_CONFIGS on the cluster,
-         *     or the node runs Apache Kafka or an older Ottla.
+         * @description The reason why a report is not available: the node does not respond, it ends the TLS or SASL handshake, the user lacks
+         *     DESCRIBE_CONFIGS on the cluster, or the node runs Apache Kafka or an older Ottla.
          * @enum {string}
          */
-        MissingReason: "unreachable" | "denied" | "unsupported";
+        MissingReason: "unreachable" | "refused" | "denied" | "unsupported";
         MovingPartition: {
             topic: string;
             /** Format: int32 */
@@ -4567,6 +4729,30 @@ export interface components {
             down: number[];
             /** Format: uint */
             majority: number;
+            error: string | null;
+        } | {
+            /** @constant */
+            kind: "shared_address";
+            nodes: number[];
+            address: string;
+        } | {
+            /** @constant */
+            kind: "clients_refused";
+            /** Format: int32 */
+            node: number;
+            error: string;
+        } | {
+            /** @constant */
+            kind: "replica_damaged";
+            replica: components["schemas"]["DamagedReplica"];
+            stops_consumers: boolean;
+        } | {
+            /** @constant */
+            kind: "more_replicas_damaged";
+            /** Format: int32 */
+            node: number;
+            /** Format: uint64 */
+            count: number;
         } | {
             /** @constant */
             kind: "partitions_offline";
@@ -4579,6 +4765,7 @@ export interface components {
             /** @constant */
             kind: "under_replicated";
             partitions: components["schemas"]["AffectedPartitions"];
+            is_serving: boolean;
         } | {
             /** @constant */
             kind: "partitions_moving";
@@ -4617,6 +4804,7 @@ export interface components {
             node: number;
             address: string;
             is_fenced: boolean;
+            is_controller_up: boolean;
         } | {
             /** @constant */
             kind: "broker_unreachable";
@@ -4648,6 +4836,20 @@ export interface components {
             /** Format: int32 */
             node: number;
             dir: string;
+        } | {
+            /** @constant */
+            kind: "group_stuck";
+            group: string;
+            topic: string;
+            /** Format: int32 */
+            partition: number;
+            /** Format: int64 */
+            offset: number;
+            /** Format: int64 */
+            seconds: number;
+            /** Format: int64 */
+            period_ms: number;
+            is_committed: boolean;
         } | {
             /** @constant */
             kind: "lag_growing";
@@ -4733,6 +4935,11 @@ export interface components {
             partitions: components["schemas"]["MovingPartition"][];
             /** @description Whether replication throttles are set although nothing is moving, as after an interrupted run. */
             has_leftover_throttles: boolean;
+            /**
+             * Format: int64
+             * @description The lowest replication throttle of any broker, in bytes per second. Null during this node's own run.
+             */
+            throttle: number | null;
             /** @description The error, if the reassignments or the throttles could not be listed. */
             error: string | null;
         };
@@ -4939,7 +5146,10 @@ export interface components {
             damaged_replicas: number;
             /** Format: uint64 */
             damage_found: number;
-            /** Format: uint64 */
+            /**
+             * Format: uint64
+             * @description The repairs that have restored every record.
+             */
             repairs: number;
             /**
              * Format: uint64
@@ -4960,7 +5170,7 @@ export interface components {
             /** @description Whether the caller has ALTER on the cluster, which changes ACLs and SCRAM users. */
             can_alter: boolean;
         };
-        /** @description The caller's session. It needs no request to the cluster. */
+        /** @description The caller's session. It does not fail if the cluster is unavailable. */
         Session: {
             /** @description The logged-in user. Null if authentication is disabled. */
             user: string | null;
@@ -5000,6 +5210,8 @@ export interface components {
             format: components["schemas"]["SchemaFormat"];
             schema: string;
             references: components["schemas"]["SchemaReference"][];
+            /** @description The messages of a Protobuf schema. Records have the first unless they name another. */
+            messages: string[];
             /** @description The subject's compatibility level, or else the registry's. Null if the registry does not report one. */
             compatibility: string | null;
             /** @description The reason why the console cannot decode or encode records with this schema. */
@@ -5359,9 +5571,29 @@ export interface components {
             fetch_p50_ms: (number | null)[];
             fetch_p99_ms: (number | null)[];
             disks: components["schemas"]["DiskHistory"][];
+            /** @description The brokers that are missing from some of the sums, because they were down or have lost their history in a restart. */
+            gaps: components["schemas"]["HistoryGap"][];
         };
         /** @description The outcome of the transaction that wrote a record. */
         TransactionOutcome: ("committed" | "aborted") | "open" | "unstable";
+        /** @description What could not be checked. A problem may be hidden there. */
+        Unchecked: {
+            /** @constant */
+            kind: "quorum";
+        } | {
+            /** @constant */
+            kind: "denied_nodes";
+            nodes: number[];
+        } | {
+            /** @constant */
+            kind: "silent_nodes";
+            nodes: number[];
+        } | {
+            /** @constant */
+            kind: "min_isr";
+            /** Format: uint */
+            topics: number;
+        };
         UnhealthyPartition: {
             topic: string;
             /** Format: int32 */

@@ -29,6 +29,12 @@ export function formatCount(value: Maybe | string | bigint): string {
   return typeof value === 'bigint' || isKnown(value) ? exact.format(value) : DASH;
 }
 
+/** Removes the separators from a number as `formatCount` writes it. Other text is only trimmed. */
+export function ungrouped(text: string): string {
+  const trimmed = text.trim();
+  return /^[-+]?\d{1,3}([, ]\d{3})+$/.test(trimmed) ? trimmed.replace(/[, ]/g, '') : trimmed;
+}
+
 /** `1.23M` */
 export function formatCompact(value: Maybe): string {
   if (!isKnown(value)) return DASH;

@@ -29,7 +29,7 @@ function Console() {
   }
   return (
     <SessionContext.Provider value={session.data}>
-      <Frame error={session.error}>
+      <Frame session={session}>
         <CurrentPage />
       </Frame>
       <Toasts />

@@ -1,9 +1,10 @@
 // The sidebar and the top bar.
 import { Keyboard, LogOut, Menu, Search, Settings2, User } from 'lucide';
 import { useState } from 'preact/hooks';
-import { type ApiError, messageOf, useQuery, useSession } from '../api';
+import { messageOf, type Query, useQuery, useSession } from '../api';
 import { logOut } from '../api/session';
-import { href, useLocation } from '../lib';
+import { formatTime, href, useLocation } from '../lib';
+import { verdictOf } from '../pages/overview/problems';
 import { wordingOf } from '../pages/overview/wording';
 import { Badge, Button, type Children, classes, Icon, Notice, type Tone, toast, useChangeDenied } from '../ui';
 import { Palette } from './palette';
@@ -19,7 +20,9 @@ const HEALTH_TONES: Record<keyof typeof t.health, Tone> = {
   healthy: 'good',
   ready: 'good',
   degraded: 'warn',
-  critical: 'bad',
+  down: 'bad',
+  partlyKnown: 'neutral',
+  unknown: 'neutral',
   notReady: 'bad',
   unreachable: 'bad',
 };
@@ -28,14 +31,12 @@ const HEALTH_TONES: Record<keyof typeof t.health, Tone> = {
 function Health({ isReachable }: { isReachable: boolean }) {
   const { node } = useSession();
   const { data, error } = useQuery('/api/problems', {}, { every: HEALTH_INTERVAL_MS, enabled: isReachable });
-  const worst = data?.problems[0]?.severity;
   let state: keyof typeof t.health;
   if (!isReachable) state = 'unreachable';
   else if (!node.is_ready) state = 'notReady';
-  else if (!data || error) return null;
-  else if (worst === 'critical') state = 'critical';
-  else if (worst === 'warning') state = 'degraded';
-  else state = data.is_controller_only ? 'ready' : 'healthy';
+  else if (error) state = 'unknown';
+  else if (!data) return null;
+  else state = data.is_controller_only && verdictOf(data) === 'healthy' ? 'ready' : verdictOf(data);
   return (
     <a
       class={`health tone-${HEALTH_TONES[state]}`}
@@ -48,8 +49,9 @@ function Health({ isReachable }: { isReachable: boolean }) {
   );
 }
 
-/** `error` is the failure of the latest request for the session. */
-export function Frame({ error, children }: { error?: ApiError } & Children) {
+/** The repeated request for the session shows whether the node responds. */
+export function Frame({ session: { error, loadedAt }, children }: { session: Query<unknown> } & Children) {
+  const isReachable = error?.status !== 0;
   const { user, node, version } = useSession();
   const denied = useChangeDenied();
   const { parts } = useLocation();
@@ -84,7 +86,7 @@ export function Frame({ error, children }: { error?: ApiError } & Children) {
         </button>
         <span class="spacer" />
         {denied && <Badge title={denied}>{t.readOnly}</Badge>}
-        <Health isReachable={error?.status !== 0} />
+        <Health isReachable={isReachable} />
         <Button kind="ghost" icon={Settings2} label={t.settings} onClick={() => setDialog('preferences')} />
       </header>
       <aside class={classes('sidebar', isMenuOpen && 'open')}>
@@ -127,6 +129,11 @@ export function Frame({ error, children }: { error?: ApiError } & Children) {
         </div>
       </aside>
       <main tabIndex={-1}>
+        {!isReachable && (
+          <Notice tone="bad" title={t.silent(node.node_id, formatTime(loadedAt))}>
+            {t.silentText}
+          </Notice>
+        )}
         {!error && node.obstacles.length > 0 && (
           <Notice tone="warn" title={t.notReady(node.node_id)}>
             {node.obstacles.join('\n')}

@@ -1,7 +1,7 @@
 // The dialog that every change goes through: form, review of the dry run, confirmation.
 import { type ComponentChildren, toChildArray } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { messageOf, refreshAll } from '../api';
+import { ApiError, messageOf, type Previewed, refreshAll } from '../api';
 import { common } from '../lib';
 import { Button, type Children, classes, Notice } from './basics';
 import { Code, toast } from './copy';
@@ -14,7 +14,8 @@ interface ChangeDialogProps<R> extends Children {
   title: string;
   /** The label of the confirming button. */
   action: string;
-  run: (dryRun: boolean) => Promise<R>;
+  /** Makes the dry run or, given its result, the change. */
+  run: (previewed?: Previewed) => Promise<R>;
   preview?: (result: R) => ComponentChildren;
   done?: string | ((result: R) => string);
   onDone?: (result: R) => void;
@@ -29,7 +30,7 @@ interface ChangeDialogProps<R> extends Children {
   blocked?: (result: R) => boolean;
 }
 
-export function ChangeDialog<R extends { command: string }>(props: ChangeDialogProps<R>) {
+export function ChangeDialog<R extends Previewed>(props: ChangeDialogProps<R>) {
   const { title, action, preview, done = t.changed, onClose, danger, confirmName, children } = props;
   const hasForm = toChildArray(children).length > 0;
   // The confirmation runs the function that was reviewed, even if a refresh has changed the page's data since.
@@ -43,14 +44,19 @@ export function ChangeDialog<R extends { command: string }>(props: ChangeDialogP
     setBusy(true);
     setError(undefined);
     try {
-      if (!review) return setReview({ result: await props.run(true), run: props.run });
-      const result = await review.run(false).finally(refreshAll);
+      if (!review) return setReview({ result: await props.run(), run: props.run });
+      const result = await review.run(review.result).finally(refreshAll);
       toast(typeof done === 'string' ? done : done(result));
       if (!form.current) return;
       props.onDone?.(result);
       onClose();
     } catch (cause) {
-      if (form.current) setError(messageOf(cause));
+      const isOutdated = cause instanceof ApiError && cause.status === 412;
+      if (isOutdated) {
+        setReview(undefined);
+        setTyped('');
+      }
+      if (form.current) setError(isOutdated ? t.outdated : messageOf(cause));
       // The dialog was closed while the change was running.
       else if (review) toast(`${title}: ${messageOf(cause)}`, 'bad');
     } finally {
@@ -59,7 +65,7 @@ export function ChangeDialog<R extends { command: string }>(props: ChangeDialogP
   };
 
   useLayoutEffect(() => {
-    if (!hasForm && !review) submit();
+    if (!hasForm && !review && !error) submit();
     focusFirstField(form.current);
   }, [review]);
 

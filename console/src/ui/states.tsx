@@ -2,7 +2,7 @@
 import { CircleAlert, type IconNode, Inbox, LoaderCircle } from 'lucide';
 import type { ComponentChildren } from 'preact';
 import { ApiError, messageOf, type Query } from '../api';
-import { common } from '../lib';
+import { common, formatTime } from '../lib';
 import { Button, type Children, Icon, Notice } from './basics';
 import { t } from './text';
 
@@ -43,7 +43,7 @@ export function ErrorState({ error, onRetry }: { error: unknown; onRetry?: () =>
 
 /** Renders a query's data, or the reason why there is none. */
 export function Loaded<T>({ query, children }: { query: Query<T>; children: (data: T) => ComponentChildren }) {
-  const { data, error, loading, refresh } = query;
+  const { data, error, loadedAt, loading, refresh } = query;
   if (data === undefined) return error ? <ErrorState error={error} onRetry={refresh} /> : <Loading />;
   return (
     <div class="stack loaded" aria-busy={loading}>
@@ -58,7 +58,7 @@ export function Loaded<T>({ query, children }: { query: Query<T>; children: (dat
               </Button>
             }
           >
-            {error.message}
+            {t.loadedAt(formatTime(loadedAt))} {error.message}
           </Notice>
         </div>
       )}

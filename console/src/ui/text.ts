@@ -18,6 +18,9 @@ export const t = defineText(
     notFound: 'Not found',
     forbidden: 'Access denied',
     stale: 'The data below may be out of date',
+    loadedAt: (time: string) => `It was loaded at ${time}.`,
+    outdated:
+      'Nothing was changed, because what the preview showed has been changed or created again since. Review it again.',
     nothing: 'Nothing to show',
     range: (first: string, last: string, all: string) => `${first}–${last} of ${all}`,
     firstPage: 'First page',
@@ -43,6 +46,8 @@ export const t = defineText(
     notFound: '찾을 수 없습니다',
     forbidden: '접근이 거부되었습니다',
     stale: '아래 데이터는 최신이 아닐 수 있습니다',
+    loadedAt: (time) => `${time}에 불러온 데이터입니다.`,
+    outdated: '미리 본 대상이 그 뒤에 바뀌었거나 다시 만들어져서 아무것도 변경하지 않았습니다. 다시 검토하세요.',
     nothing: '표시할 항목이 없습니다',
     range: (first, last, all) => `${all}개 중 ${first}–${last}`,
     firstPage: '첫 페이지',

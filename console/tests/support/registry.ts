@@ -42,6 +42,11 @@ class Imitation {
     const own = live.filter((it) => it.subject === subject);
     // Like Apicurio, whose check ignores references.
     if (isCheck && body.references?.length) return [422, { error_code: 42201, message: 'Invalid schema' }];
+    if (collection === 'mode' || parts.at(-1) === 'referencedby') return NOT_FOUND;
+    if (method === 'POST' && !child) {
+      const existing = own.find((it) => this.schemas[it.id - 1]?.schema === body.schema);
+      return existing ? [200, existing] : NOT_FOUND;
+    }
     if (method === 'POST') {
       const messages = this.conflicts(subject, own.at(-1)?.id, body);
       if (isCheck) return [200, { is_compatible: messages.length === 0, messages }];

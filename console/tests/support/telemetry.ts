@@ -1,8 +1,10 @@
 // A Kafka client that pushes one metric (KIP-714). Ottla's own tools do not push telemetry.
 import { on, once } from 'node:events';
 import { connect } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 
-const [API_VERSIONS, GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY] = [18, 71, 72];
+const [SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE] = [17, 18, 36];
+const [GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY] = [71, 72];
 const NO_TAGS = Buffer.of(0);
 
 const varint = (value: number): Buffer =>
@@ -30,10 +32,24 @@ function gauge(name: string, topic: string, value: number): Buffer {
   return field(1, field(2, field(2, field(1, name), field(5, point))));
 }
 
+interface Listener {
+  port: number;
+  /** For TLS and SASL/PLAIN. */
+  login?: { ca: Buffer; user: string; password: string };
+}
+
 /** Pushes a gauge, and returns the connection. The broker shows the client while that is open. */
-export async function pushGauge(port: number, clientId: string, name: string, topic: string, value: number) {
-  const socket = connect(port, '127.0.0.1');
-  await once(socket, 'connect');
+export async function pushGauge(
+  { port, login }: Listener,
+  clientId: string,
+  name: string,
+  topic: string,
+  value: number,
+) {
+  const socket = login
+    ? connectTls(port, '127.0.0.1', { ca: login.ca, servername: 'localhost' })
+    : connect(port, '127.0.0.1');
+  await once(socket, login ? 'secureConnect' : 'connect');
   const chunks = on(socket, 'data');
   const request = async (key: number, version: number, ...body: Buffer[]) => {
     const header = [
@@ -43,7 +59,8 @@ export async function pushGauge(port: number, clientId: string, name: string, to
       int(Buffer.byteLength(clientId), 2),
       Buffer.from(clientId),
     ];
-    const frame = Buffer.concat([...header, NO_TAGS, ...body, NO_TAGS]);
+    const tags = key === SASL_HANDSHAKE ? [] : [NO_TAGS];
+    const frame = Buffer.concat([...header, ...tags, ...body, ...tags]);
     socket.write(Buffer.concat([int(frame.length, 4), frame]));
     let response = Buffer.alloc(0);
     while (response.length < 4 || response.length < 4 + response.readInt32BE(0)) {
@@ -57,6 +74,10 @@ export async function pushGauge(port: number, clientId: string, name: string, to
     return response.subarray(15);
   };
   await request(API_VERSIONS, 3, compact('test-client'), compact('1.2.3'));
+  if (login) {
+    await request(SASL_HANDSHAKE, 1, int(5, 2), Buffer.from('PLAIN'));
+    await request(SASL_AUTHENTICATE, 2, compact(`\0${login.user}\0${login.password}`));
+  }
   const instanceAndSubscription = payload(await request(GET_TELEMETRY_SUBSCRIPTIONS, 0, Buffer.alloc(16))).subarray(
     0,
     20,

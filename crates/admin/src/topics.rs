@@ -99,7 +99,8 @@ impl TopicIndex {
         Some((0..*count).map(|partition| TopicPartition::new(name.clone(), partition)).collect())
     }
 
-    pub(crate) fn id(&self, topic: &str) -> Uuid {
+    /// Returns a topic's id, which is nil if there is no such topic.
+    pub fn id(&self, topic: &str) -> Uuid {
         self.topics.get(topic).map(|(id, _)| *id).unwrap_or_default()
     }
 

@@ -88,10 +88,16 @@ impl Alarms {
 
     /// Returns the health notices.
     pub(crate) fn notices(&self) -> Vec<String> {
+        self.notices_of(|_| true)
+    }
+
+    /// Returns the health notices of some kinds.
+    pub(crate) fn notices_of(&self, is_wanted: impl Fn(Alarm) -> bool) -> Vec<String> {
         let raised = self.0.lock();
         let of = |kind| raised.range((kind, String::new())..).take_while(move |((of, _), _)| *of == kind);
         Alarm::ALL
             .iter()
+            .filter(|(kind, _)| is_wanted(*kind))
             .flat_map(|(kind, _)| of(*kind).take(MAX_NOTICES))
             .map(|(_, it)| it.clone())
             .collect()

@@ -4,22 +4,22 @@
 //! verified by authenticating to one of the node's SASL listeners. Each user then gets a Kafka client with
 //! those credentials, so the brokers' ACLs decide what the user sees.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hyper::header::{AUTHORIZATION, COOKIE, HeaderMap, ORIGIN};
+use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderMap, ORIGIN};
 use hyper::http::request::Parts;
 use ottla_client::ClusterError;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-use crate::api::ApiError;
 use crate::cluster_client::{
     AuthenticatedClient, ClusterClient, Credentials, NO_PASSWORD_LISTENER, ReaderPermits, connect, login,
 };
@@ -27,6 +27,7 @@ use crate::guard::is_local;
 use crate::login_throttle::LoginThrottle;
 use crate::observed::{LocalNode, SaslListener, State};
 use crate::offset_metrics::{LagSampler, OffsetCache};
+use crate::visibility::WarningsPermission;
 use crate::watch::Watches;
 
 /// The maximum number of concurrent credential checks.
@@ -60,6 +61,7 @@ pub(crate) struct ConsoleUser {
     pub(crate) lag_sampler: LagSampler,
     pub(crate) overview_cache: crate::api::OverviewCache,
     pub(crate) watches: Watches,
+    pub(crate) warnings_permission: WarningsPermission,
     /// The time at which the credentials must be verified again.
     pub(crate) verified_until: Mutex<Instant>,
 }
@@ -75,6 +77,7 @@ impl ConsoleUser {
             client_handle,
             offset_cache: OffsetCache::new(),
             watches: Watches::default(),
+            warnings_permission: WarningsPermission::default(),
             verified_until,
         })
     }
@@ -95,15 +98,6 @@ impl ConsoleUser {
             *self.verified_until.lock().await = Instant::now() + REVERIFY_INTERVAL;
         }
         Ok(())
-    }
-
-    /// Returns the topics that the user may describe, or `None` (no filtering) for the anonymous user.
-    pub(crate) async fn visible_topics(&self) -> Result<Option<HashSet<String>>, ApiError> {
-        if self.user.is_none() {
-            return Ok(None);
-        }
-        let topics = self.client_handle.brokers().await?.metadata(None).await?.topics;
-        Ok(Some(topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())).collect()))
     }
 }
 
@@ -233,7 +227,7 @@ impl Sessions {
             self.insert_session(key, caller.clone()).await;
             return Ok(caller);
         }
-        if let Some(session) = self.session(&head.headers)
+        if let Some(session) = self.session(head)
             && let Some(caller) = self.known(&Key::Session(session)).await
         {
             self.end_if_denied(&caller, caller.reverify_if_due().await).await?;
@@ -301,16 +295,19 @@ impl Sessions {
 
     /// Ends the session and returns a `Set-Cookie` value that clears the cookie.
     pub(crate) async fn log_out(&self, head: &Parts, from: Peer) -> String {
-        if let Some(session) = self.session(&head.headers) {
+        if let Some(session) = self.session(head) {
             self.entries.lock().await.remove(&Key::Session(session));
         }
         self.cookie("", head, from, Duration::ZERO)
     }
 
-    /// Returns the cookie name. Browsers send cookies to every port of a host, so the name includes the node
-    /// ID.
-    fn name(&self) -> String {
-        format!("ottla-{}", self.node.status().node_id)
+    /// Returns the cookie name. Browsers send cookies to every port of a host, so the name depends on the node, its cluster and
+    /// the address. Clusters that follow one tutorial have the same ID, and a proxy may drop the port.
+    fn name(&self, head: &Parts) -> String {
+        let (status, mut hasher) = (self.node.status(), DefaultHasher::new());
+        let address = head.uri.authority().map(|it| it.as_str()).or(text(&head.headers, HOST.as_str()));
+        (status.cluster_id, address).hash(&mut hasher);
+        format!("ottla-{}-{:08x}", status.node_id, hasher.finish() as u32)
     }
 
     /// Returns a `Set-Cookie` value. It has no `Path`, so the browser limits it to the directory of `login`, which
@@ -320,13 +317,13 @@ impl Sessions {
         let is_https =
             text(&head.headers, ORIGIN.as_str()).is_some_and(|origin| origin.starts_with("https://"));
         let secure = if from.is_encrypted || is_https { "; Secure" } else { "" };
-        let (name, max_age) = (self.name(), max_age.as_secs());
+        let (name, max_age) = (self.name(head), max_age.as_secs());
         format!("{name}={session}; Max-Age={max_age}; HttpOnly; SameSite=Strict{secure}")
     }
 
-    fn session(&self, headers: &HeaderMap) -> Option<String> {
-        let name = self.name();
-        let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
+    fn session(&self, head: &Parts) -> Option<String> {
+        let name = self.name(head);
+        let cookies = head.headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
         let mut pairs =
             cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
         pairs.find(|(known, _)| *known == name).map(|(_, value)| value.to_owned())

@@ -44,7 +44,6 @@ mod messages;
 mod auth;
 mod cluster_client;
 mod metrics;
-mod node_report;
 mod observed;
 mod offset_metrics;
 mod port;
@@ -52,6 +51,7 @@ mod query;
 mod response;
 mod route;
 mod schemas;
+mod visibility;
 mod watch;
 
 pub use collector::Collector;

@@ -8,7 +8,6 @@ mod page;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};
 
 use hyper::header::{ACCEPT, HeaderMap};
@@ -16,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::observed::{HistogramSample, LocalNode, MetricSample, MetricType};
 use crate::offset_metrics::OffsetSnapshot;
+use crate::visibility::Visibility;
 use names::{Conversion, Derived, Spelling, snake_case};
 use page::{Page, PageBody, PageBuilder, PendingPages, PieceId};
 
@@ -94,15 +94,13 @@ pub(crate) struct Scrape<'a> {
     pub(crate) scope: MetricScope,
     /// The cluster's offsets and groups, as the scraper's user sees them.
     pub(crate) offsets: Option<&'a OffsetSnapshot>,
-    /// If set, the node's metrics of other topics are omitted.
-    pub(crate) visible_topics: Option<&'a HashSet<String>>,
+    /// If set, it limits the node's own metrics.
+    pub(crate) visibility: Option<&'a Visibility>,
 }
 
 impl Scrape<'_> {
     fn may_see(&self, labels: &[(&str, &str)]) -> bool {
-        self.visible_topics.is_none_or(|visible| {
-            labels.iter().all(|(key, topic)| *key != "topic" || visible.contains(*topic))
-        })
+        self.visibility.is_none_or(|visibility| visibility.allows(labels))
     }
 }
 

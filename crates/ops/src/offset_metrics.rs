@@ -23,7 +23,7 @@ use collect::Purpose;
 pub(crate) use lag_history::{LagGrowth, LagPoint};
 pub(crate) use sampler::LagSampler;
 use snapshot::STALE;
-pub(crate) use snapshot::{GroupLag, OffsetSnapshot};
+pub(crate) use snapshot::{GroupLag, OffsetSnapshot, Stall};
 
 /// A snapshot younger than this is reused.
 const FRESH: Duration = Duration::from_secs(2);

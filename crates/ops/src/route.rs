@@ -170,11 +170,14 @@ impl RequestContext<'_> {
     async fn health(&self, parts: &[&str]) -> Result<HttpResponse, AuthError> {
         let node = &self.shared.node;
         // If the node is stuck, this blocks and the probe times out, as intended.
-        let node_status = node.status();
+        let mut node_status = node.status();
         let is_open = !node.requires_authentication() || node.public_endpoints().health;
         let is_verbose = parts == ["healthz"] && self.target.has("verbose");
         if is_verbose && !is_open {
-            self.caller().await?;
+            node_status = self.caller().await?.visible_status(node_status).await;
+        } else if node.requires_authentication() && node.authorizer().is_some() {
+            // They can name any topic.
+            node_status.notices.clear();
         }
         Ok(match parts {
             ["livez"] => with(
@@ -211,8 +214,8 @@ impl RequestContext<'_> {
             Ok(scope) => scope,
             Err(why) => return Ok(with(StatusCode::BAD_REQUEST, TEXT, why)),
         };
-        let respond = |offsets, visible_topics| {
-            let scrape = metrics::Scrape { format, scope, offsets, visible_topics };
+        let respond = |offsets, visibility| {
+            let scrape = metrics::Scrape { format, scope, offsets, visibility };
             let page = self.shared.exporter.scrape(&**node, scrape);
             with_body(StatusCode::OK, format.content_type(), Body::new(page))
         };
@@ -237,12 +240,14 @@ impl RequestContext<'_> {
             metrics::MetricScope::Node => None,
             _ => caller.offset_cache.newest(&caller.client_handle).await,
         };
-        // Hide the metrics of topics that the user may not describe.
-        let seen = match caller.visible_topics().await {
-            Ok(seen) => seen,
-            Err(api_error) => return Ok(with(api_error.status, TEXT, api_error.why + "\n")),
+        let visibility = match caller.user {
+            None => None,
+            Some(_) => match caller.visibility().await {
+                Ok(visibility) => Some(visibility),
+                Err(api_error) => return Ok(with(api_error.status, TEXT, api_error.why + "\n")),
+            },
         };
-        Ok(respond(survey.as_deref(), seen.as_ref()))
+        Ok(respond(survey.as_deref(), visibility.as_ref()))
     }
 
     async fn api(&self, body: Body) -> Result<HttpResponse, AuthError> {
@@ -277,7 +282,8 @@ impl RequestContext<'_> {
         };
         let (shared, target) = (self.shared.clone(), self.target.clone());
         let peer = self.from.address;
-        let call = Call { shared, caller, peer, dry_run: target.has("dry_run"), target, change_denied };
+        let call =
+            Call { shared, caller, peer, dry_run: target.has("dry_run"), target, change_denied, state: None };
         if route.kind != RouteKind::Change || call.dry_run {
             return Ok(api::handle(route, call, body).await.unwrap_or_else(failure));
         }

@@ -204,12 +204,13 @@ impl UserRegistry {
         named.resolve(topic, &self.gather(|shared| &shared.ids, subjects, fetch).await)
     }
 
-    /// Encodes JSON with a version of a subject (by default the latest), and frames it. The caller checks that
-    /// the user may see the subject.
+    /// Encodes JSON with a version of a subject (by default the latest), and frames it. `message` selects one of a
+    /// Protobuf schema. The caller checks that the user may see the subject.
     pub(crate) async fn encode(
         &self,
         subject: &str,
         version: Option<i32>,
+        message: Option<String>,
         json: &str,
     ) -> Result<Vec<u8>, ApiError> {
         let found = self.client.version(subject, version).await?;
@@ -220,19 +221,23 @@ impl UserRegistry {
         }
         let (schema, _) = self.compile(found.source, Some(subject)).await?.map_err(unusable)?;
         let json = json.to_owned();
-        let payload = self.on_worker(move || schema.encode(&json)).await;
+        let payload = self.on_worker(move || match message {
+            Some(message) => schema.encode_message(&message, &json),
+            None => schema.encode(&json),
+        });
+        let payload = payload.await;
         let payload =
             payload.map_err(|why| ApiError::bad_request(format!("the JSON does not match {name}: {why}")))?;
         Ok(ottla_schemas::frame(found.id, &payload))
     }
 
-    /// Returns the reason why the console cannot use a schema of this subject, if there is one.
-    pub(crate) async fn problem(
+    /// Compiles a schema of this subject. The inner error is the reason why the console cannot use it.
+    pub(crate) async fn compiled(
         &self,
         source: SchemaSource,
         subject: &str,
-    ) -> Result<Option<String>, RegistryError> {
-        Ok(self.compile(source, Some(subject)).await?.err())
+    ) -> Result<Result<Schema, String>, RegistryError> {
+        Ok(self.compile(source, Some(subject)).await?.map(|(schema, _)| schema))
     }
 
     /// Fetches a schema's references and compiles it. The inner result has the schema and the size of its

@@ -63,6 +63,7 @@ pub struct Repairing {
     /// Whether the log's compaction differs from that of a source, so that all batches must be replaced.
     needs_whole: bool,
     fetched_bytes: u64,
+    has_lost_records: bool,
     kept_files: Vec<PathBuf>,
 }
 
@@ -106,6 +107,12 @@ impl Repairing {
     #[must_use]
     pub fn fetched_bytes(&self) -> u64 {
         self.fetched_bytes
+    }
+
+    /// Returns whether the replica goes on without records that no other replica had.
+    #[must_use]
+    pub fn has_lost_records(&self) -> bool {
+        self.has_lost_records
     }
 
     /// Returns the damaged files that were kept, because some of their offsets have no batch now.
@@ -449,6 +456,7 @@ impl Replica {
                 let has_loss =
                     rewriting.has_skipped || (rewrite.has_gaps() && (is_accepted || !rewriting.is_compacted));
                 repair.kept_files.extend(log.finish_rewrite(rewrite, has_loss, host.wall_ms())?);
+                repair.has_lost_records |= has_loss;
                 repair.needs_whole = false;
                 self.effects.wakes = true;
             }

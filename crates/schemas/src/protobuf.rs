@@ -181,8 +181,26 @@ impl Schema {
         decode::to_json(&self.descriptor(id)?, payload, name)
     }
 
-    pub(super) fn encode(&self, mut json: serde_json::Value) -> Result<Vec<u8>, String> {
-        let name = json.as_object_mut().and_then(|object| object.shift_remove(TYPE_KEY));
+    pub(super) fn messages(&self) -> Vec<String> {
+        let (mut ids, mut next) = (self.types.top().without_entries.clone(), 0);
+        while let Some(&id) = ids.get(next) {
+            ids.extend(&self.types.message(id).nested.without_entries);
+            next += 1;
+        }
+        ids.into_iter().map(|id| self.types.message(id).name.clone()).collect()
+    }
+
+    pub(super) fn encode(
+        &self,
+        message: Option<&str>,
+        mut json: serde_json::Value,
+    ) -> Result<Vec<u8>, String> {
+        let name = match (json.as_object_mut().and_then(|object| object.shift_remove(TYPE_KEY)), message) {
+            (Some(name), Some(message)) if name != message => {
+                return Err(format!("{TYPE_KEY} is {name}, but the message {message} is selected"));
+            }
+            (name, message) => name.or(message.map(Into::into)),
+        };
         let id = match &name {
             None => self.types.top().written.first().copied(),
             Some(name) => match name.as_str().and_then(|name| self.types.find(name)) {

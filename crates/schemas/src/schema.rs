@@ -213,15 +213,32 @@ impl Schema {
     /// # Errors
     /// The JSON does not match the schema, or exceeds a limit.
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, Error> {
-        check_size(text.len())?;
-        let value = parse_json(text)?;
-        check_shape(&value, 0, &mut Budget::new(MAX_INPUT_VALUES))?;
+        let value = read_input(text)?;
         Ok(match &self.parsed {
             Parsed::Avro(schema) => schema.encode(&value),
-            Parsed::Protobuf(schema) => schema.encode(value),
+            Parsed::Protobuf(schema) => schema.encode(None, value),
             // The text is sent, not the parsed value, so that long numbers keep all their digits.
             Parsed::Json(schema) => schema.encode(text, &value),
         }?)
+    }
+
+    /// Like [`Schema::encode`], for one of the [messages](Schema::messages) of a Protobuf schema.
+    ///
+    /// # Errors
+    /// As [`Schema::encode`], or the schema has no such message.
+    pub fn encode_message(&self, message: &str, text: &str) -> Result<Vec<u8>, Error> {
+        let Parsed::Protobuf(schema) = &self.parsed else {
+            return Err(Error("only a Protobuf schema has messages".to_owned()));
+        };
+        Ok(schema.encode(Some(message), read_input(text)?)?)
+    }
+
+    /// Returns the full names of a Protobuf schema's messages, the outer ones first. The other formats have none.
+    pub fn messages(&self) -> Vec<String> {
+        match &self.parsed {
+            Parsed::Protobuf(schema) => schema.messages(),
+            Parsed::Avro(_) | Parsed::Json(_) => Vec::new(),
+        }
     }
 
     /// Returns why this schema cannot read the data of `writer`, which has the same format.
@@ -245,6 +262,14 @@ impl fmt::Debug for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Schema").field(&self.format()).finish_non_exhaustive()
     }
+}
+
+/// Parses JSON that is to be encoded, within the limits.
+fn read_input(text: &str) -> Result<serde_json::Value, Error> {
+    check_size(text.len())?;
+    let value = parse_json(text)?;
+    check_shape(&value, 0, &mut Budget::new(MAX_INPUT_VALUES))?;
+    Ok(value)
 }
 
 /// Returns a key or value in Confluent's wire format: a zero byte, the big-endian schema ID, and the payload.

@@ -2,6 +2,7 @@
 
 mod metrics;
 mod node;
+pub mod problem;
 pub mod recovery;
 pub mod report;
 pub mod scram;

@@ -14,6 +14,27 @@ pub trait Report: Serialize + DeserializeOwned + Send + 'static {
     const KEY: &'static str;
 }
 
+/// A node whose report is not available.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct MissingNode {
+    pub node: i32,
+    pub reason: MissingReason,
+    pub detail: String,
+}
+
+/// The reason why a report is not available: the node does not respond, it ends the TLS or SASL handshake, the user lacks
+/// DESCRIBE_CONFIGS on the cluster, or the node runs Apache Kafka or an older Ottla.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum MissingReason {
+    Unreachable,
+    Refused,
+    Denied,
+    Unsupported,
+}
+
 /// A node's version, health, disks and current traffic.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
@@ -28,7 +49,7 @@ pub struct NodeReport {
     pub obstacles: Vec<String>,
     /// The node's warnings.
     pub notices: Vec<String>,
-    /// Those warnings that concern neither the disks nor the quorum.
+    /// Those warnings that concern neither the disks, nor damaged replicas, nor the quorum.
     pub other_notices: Vec<String>,
     /// Those warnings that name a listener which refuses all connections.
     #[serde(default)]
@@ -44,6 +65,37 @@ pub struct NodeReport {
     /// Null on a controller, and on releases that do not repair replicas.
     #[serde(default)]
     pub scrub: Option<ScrubReport>,
+    /// The first damaged replicas of the topics that the client may describe.
+    #[serde(default)]
+    pub damaged: Vec<DamagedReplica>,
+    /// The last repairs in those topics, the oldest first. They outlast a restart.
+    #[serde(default)]
+    pub repairs: Vec<EndedRepair>,
+}
+
+/// A replica that waits for its repair.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct DamagedReplica {
+    pub node: i32,
+    pub topic: String,
+    pub partition: i32,
+    /// The first offset that no other replica has provided. Null while the repair makes progress.
+    pub stuck_offset: Option<i64>,
+    /// The brokers that may have that offset, but do not respond.
+    pub awaited_brokers: Vec<i32>,
+}
+
+/// The outcome of a repair.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct EndedRepair {
+    pub time_ms: i64,
+    pub node: i32,
+    pub topic: String,
+    pub partition: i32,
+    /// Whether the replica goes on without records that no replica had.
+    pub has_lost_records: bool,
 }
 
 /// What a broker has found and repaired since it started.
@@ -54,6 +106,7 @@ pub struct ScrubReport {
     /// The replicas that are damaged now.
     pub damaged_replicas: u64,
     pub damage_found: u64,
+    /// The repairs that have restored every record.
     pub repairs: u64,
     /// The time since the oldest data was last checked.
     pub unchecked_age_ms: u64,

@@ -94,7 +94,14 @@ const RULES: &[CrateRule] = &[
     rule(
         "ottla-client",
         2,
-        Some(&["ottla-config", "ottla-kerberos", "ottla-protocol", "ottla-records", "ottla-security"]),
+        Some(&[
+            "ottla-config",
+            "ottla-kerberos",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-security",
+            "ottla-status",
+        ]),
     ),
     rule(
         "ottla-controller",
@@ -160,6 +167,7 @@ const RULES: &[CrateRule] = &[
         Some(&[
             "ottla-admin",
             "ottla-client",
+            "ottla-config",
             "ottla-metadata",
             "ottla-protocol",
             "ottla-records",

@@ -1,6 +1,6 @@
 // The dialogs that set and reset a configuration key.
 import { useState } from 'preact/hooks';
-import { change, type PostBody, type Schema } from '../../api';
+import { change, type PostBody, type Previewed, type Schema } from '../../api';
 import { common } from '../../lib';
 import { ChangeDialog, Facts, Notice, Segmented, TextField } from '../../ui';
 import { t } from './text';
@@ -27,26 +27,34 @@ const levelsOf = ({ kind }: Owner): Level[] => (kind === 'topic' ? ['topic'] : [
 export const resettable = (owner: Owner, entry: Entry) =>
   levelsOf(owner).filter((level) => entry.synonyms.some(({ name, source }) => source === level && name === entry.name));
 
-function alter({ kind, name }: Owner, level: Level, body: Alteration, dryRun: boolean) {
+function alter({ kind, name }: Owner, level: Level, body: Alteration, previewed?: Previewed) {
   return kind === 'topic'
-    ? change('/api/topics/{topic}/configs/alter', { topic: String(name) }, body, dryRun)
+    ? change('/api/topics/{topic}/configs/alter', { topic: String(name) }, body, previewed)
     : change(
         '/api/nodes/{node}/configs/alter',
         { node: String(name), cluster_wide: level === 'brokers' },
         body,
-        dryRun,
+        previewed,
       );
 }
 
 type Altered = Awaited<ReturnType<typeof alter>>;
 
-function mayDeleteRecords({ name, before, after }: Schema<'ConfigKeyChange'>): boolean {
-  if (/^(log\.)?cleanup\.policy$/.test(name)) return before !== after;
-  const limit = (value: string) => (Number(value) < 0 ? Number.POSITIVE_INFINITY : Number(value));
-  return /^(log\.)?retention\.(ms|bytes)$/.test(name) && limit(after ?? '0') < limit(before ?? '-1');
+/** Returns a warning if the new setting retains fewer records, or if that is unknown. */
+function deletionWarning({ name, before, after }: Schema<'ConfigKeyChange'>): string | undefined {
+  const isPolicy = /^(log\.)?cleanup\.policy$/.test(name);
+  if (!isPolicy && !/^(log\.)?retention\.(ms|minutes|hours|bytes)$/.test(name)) return undefined;
+  const limit = (value?: string | null) => (Number(value) < 0 ? Number.POSITIVE_INFINITY : Number(value ?? 0));
+  if (!isPolicy && limit(after) === Number.POSITIVE_INFINITY) return undefined;
+  if (before == null || after == null) return t.mayDeleteRecords;
+  const retainsLess = isPolicy
+    ? after.split(',').some((policy) => !before.includes(policy.trim()))
+    : limit(after) < limit(before);
+  return retainsLess ? t.deletesRecords : undefined;
 }
 
 function Preview({ result: { changes, secrets_file }, level }: { result: Altered; level: Level }) {
+  const warning = changes.map(deletionWarning).find(Boolean);
   return (
     <>
       {changes.map(({ name, before, after, is_sensitive, is_reset }) => (
@@ -67,7 +75,7 @@ function Preview({ result: { changes, secrets_file }, level }: { result: Altered
           ]}
         />
       ))}
-      {changes.some(mayDeleteRecords) && <Notice tone="warn">{t.deletesRecords}</Notice>}
+      {warning && <Notice tone="warn">{warning}</Notice>}
       {changes.some((it) => it.is_overridden) && <Notice tone="warn">{t.overridden}</Notice>}
       {secrets_file && <Notice>{t.secretsFile(secrets_file)}</Notice>}
     </>
@@ -97,7 +105,7 @@ export function SetDialog({ owner, entry, entries, onClose }: DialogProps & { en
       action={common.save}
       // A secret's field starts empty, which must not erase the secret.
       invalid={!key || (secret && !text)}
-      run={(dryRun) => alter(owner, level, { set: { [key]: secret ? text : toValue(key, text) } }, dryRun)}
+      run={(previewed) => alter(owner, level, { set: { [key]: secret ? text : toValue(key, text) } }, previewed)}
       preview={(result) => <Preview result={result} level={level} />}
       done={t.saved(key)}
       onClose={onClose}
@@ -128,7 +136,7 @@ export function ResetDialog({ owner, entry, onClose }: DialogProps & { entry: En
     <ChangeDialog
       title={t.resetKey(entry.name)}
       action={t.reset}
-      run={(dryRun) => alter(owner, level, { reset: [entry.name] }, dryRun)}
+      run={(previewed) => alter(owner, level, { reset: [entry.name] }, previewed)}
       preview={(result) => <Preview result={result} level={level} />}
       done={t.wasReset(entry.name)}
       onClose={onClose}

@@ -46,6 +46,8 @@ export const t = defineText(
     secretsFile: (file: string) =>
       `The command contains no secret. To run it, first write the key and its value to ${file}.`,
     deletesRecords: 'Records that the new setting does not retain are deleted permanently.',
+    mayDeleteRecords:
+      'The inherited value is unknown. If the new setting retains less, records are deleted permanently.',
   },
   {
     configuration: '설정',
@@ -91,5 +93,6 @@ export const t = defineText(
     overridden: '이 노드에는 자체 값이 있으며, 이 값이 모든 브로커의 기본값보다 우선합니다.',
     secretsFile: (file) => `명령에는 비밀 값이 들어 있지 않습니다. 실행하려면 먼저 ${file} 파일에 키와 값을 적으세요.`,
     deletesRecords: '새 설정에서 보존 대상이 아닌 레코드는 영구히 삭제됩니다.',
+    mayDeleteRecords: '상속받는 값을 알 수 없습니다. 새 설정의 보존 범위가 더 좁으면 레코드가 영구히 삭제됩니다.',
   },
 );

@@ -16,7 +16,7 @@ export function DeleteGroupDialog({ group, onClose }: Props) {
       title={t.deleteGroupOf(groupLabel(group))}
       action={t.deleteGroup}
       danger
-      run={(dryRun) => change('/api/groups/{group}/delete', { group }, {}, dryRun)}
+      run={(previewed) => change('/api/groups/{group}/delete', { group }, {}, previewed)}
       preview={({ topics, partitions }) => (
         <>
           <p>{t.deleteGroupEffect(partitions)}</p>
@@ -36,7 +36,7 @@ export function DeleteOffsetsDialog({ group, topic, onClose }: Props & { topic: 
       title={t.deleteOffsetsOf(topic)}
       action={t.deleteOffsets}
       danger
-      run={(dryRun) => change('/api/groups/{group}/offsets/delete', { group }, { topic }, dryRun)}
+      run={(previewed) => change('/api/groups/{group}/offsets/delete', { group }, { topic }, previewed)}
       preview={({ partitions }) => <p>{t.deleteOffsetsEffect(partitions)}</p>}
       done={t.offsetsDeleted(topic)}
       onClose={onClose}

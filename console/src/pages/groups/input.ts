@@ -1,4 +1,5 @@
 // Parses the fields of the reset form. Each function throws an error for the user if its text is invalid.
+import { ungrouped } from '../../lib';
 import { fromWallTime, isZone } from '../records/view';
 import { t } from './text';
 
@@ -22,9 +23,10 @@ export function parsePartitions(text: string): number[] {
 }
 
 /** Offsets stay text, because a JavaScript number would round a large one. */
-export const parseOffset = (text: string) => (/^\d+$/.test(text.trim()) ? text.trim() : fail(t.offsetInvalid));
+export const parseOffset = (text: string) => (/^\d+$/.test(ungrouped(text)) ? ungrouped(text) : fail(t.offsetInvalid));
 
-export const parseShift = (text: string) => (/^[-+]?\d+$/.test(text.trim()) ? text.trim() : fail(t.shiftInvalid));
+export const parseShift = (text: string) =>
+  /^[-+]?\d+$/.test(ungrouped(text)) ? ungrouped(text) : fail(t.shiftInvalid);
 
 /** Converts the value of a `datetime-local` field. Of a time that occurs twice, the earlier one skips no records. */
 export function parseTime(wall: string, zone: string): number {

@@ -3,6 +3,7 @@ import { RotateCcw, Trash2, TriangleAlert } from 'lucide';
 import type { Schema } from '../../api';
 import { common, formatCount, formatDuration, useList } from '../../lib';
 import { Card, ChangeButton, type Column, Empty, FilterBox, Icon, Link, Table } from '../../ui';
+import { recordQuery } from '../records/view';
 import { combine, formatAge, type Group, sum } from './labels';
 import type { Selection } from './reset';
 import { t } from './text';
@@ -123,9 +124,16 @@ function ByTopic({ group, onReset, onDelete }: Props) {
   );
 }
 
-function Committed({ committed, first_offset: first, next_offset: next }: Partition) {
+function Committed({ topic, partition, committed, first_offset: first, next_offset: next }: Partition) {
   const isOutside = committed != null && (committed < (first ?? committed) || committed > (next ?? committed));
-  if (!isOutside) return <>{formatCount(committed)}</>;
+  if (committed == null || committed === next) return <>{formatCount(committed)}</>;
+  if (!isOutside) {
+    return (
+      <Link to={['topics', topic, 'records']} query={recordQuery(partition, committed)}>
+        {formatCount(committed)}
+      </Link>
+    );
+  }
   return (
     <span class="text-bad groups-outside">
       <Icon icon={TriangleAlert} label={t.outsideLog} /> {formatCount(committed)}

@@ -13,6 +13,7 @@ const TONES: Record<Schema<'GroupProblemKind'>, Tone> = {
   before_log_start: 'bad',
   after_log_end: 'bad',
   not_ready: 'bad',
+  stuck: 'warn',
   no_members: 'warn',
   unassigned: 'warn',
   rebalancing: 'info',

@@ -1,6 +1,6 @@
 // The dialog that resets a group's offsets, with a preview of every partition.
-import { useState } from 'preact/hooks';
-import { change, type PostBody, type PostResponse } from '../../api';
+import { useRef, useState } from 'preact/hooks';
+import { change, type PostBody, type PostResponse, type Previewed } from '../../api';
 import { formatCount, timeZone } from '../../lib';
 import { Badge, ChangeDialog, FormRow, Notice, Segmented, Stat, Stats, Table, TextField } from '../../ui';
 import { wallTime } from '../records/view';
@@ -91,17 +91,22 @@ export function ResetDialog({ group, selected, onClose }: { group: Group; select
     if (position === 'date') return { to: `@${parseTime(date, zone.trim())}` };
     return { to: position === 'offset' ? parseOffset(offset) : position };
   };
-  const run = async (dryRun: boolean) => {
+  const offsets = useRef<Record<string, string>>();
+  const run = async (previewed?: Previewed) => {
     const chosen = {
       topic: topic.trim(),
       partitions: scope === 'partitions' ? parsePartitions(partitions) : undefined,
     };
-    return change(
-      PATH,
-      { group: group.name },
-      { ...target(), topics: scope === 'group' ? undefined : [chosen] },
-      dryRun,
+    const body = {
+      ...target(),
+      topics: scope === 'group' ? undefined : [chosen],
+      previewed_offsets: previewed && offsets.current,
+    };
+    const result = await change(PATH, { group: group.name }, body, previewed);
+    offsets.current = Object.fromEntries(
+      result.partitions.map((row) => [`${row.topic}-${row.partition}`, `${row.to}`]),
     );
+    return result;
   };
 
   return (

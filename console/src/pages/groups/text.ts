@@ -83,6 +83,10 @@ export const t = defineText(
         title: (records: number) => `No members, and ${some(records, 'record')} to read`,
         text: 'Start the group’s consumers, or delete the group if it is no longer used. Consumers that assign partitions themselves are not members.',
       },
+      stuck: {
+        title: (records: number) => `Stuck, with ${some(records, 'record')} left to read`,
+        text: 'The committed offset does not advance. Follow its link to the record, and look for errors in the consumer’s log. To skip the record, stop the group and shift the offset by 1.',
+      },
       unassigned: {
         title: (records: number) => `${some(records, 'record')} in partitions that no member reads`,
         text: 'If the group no longer reads their topic, delete its offsets there. Otherwise check the members’ subscriptions.',
@@ -234,6 +238,10 @@ export const t = defineText(
       no_members: {
         title: (records) => `읽을 레코드가 ${formatCount(records)}개 있는데 멤버가 없습니다`,
         text: '그룹의 컨슈머를 시작하거나, 더 이상 쓰지 않는 그룹이면 삭제하세요. 파티션을 직접 할당하는 컨슈머는 멤버가 아닙니다.',
+      },
+      stuck: {
+        title: (records) => `읽을 레코드 ${formatCount(records)}개를 남기고 멈춰 있습니다`,
+        text: '커밋된 오프셋이 진행되지 않습니다. 오프셋의 링크로 레코드를 확인하고 컨슈머 로그에서 오류를 찾아보세요. 레코드를 건너뛰려면 그룹을 중지하고 오프셋을 1만큼 옮기세요.',
       },
       unassigned: {
         title: (records) => `어느 멤버도 읽지 않는 파티션에 레코드가 ${formatCount(records)}개 있습니다`,

@@ -188,7 +188,9 @@ function LevelDialog({ id, logger, onClose }: { id: number; logger: Logger; onCl
     <ChangeDialog
       title={t.changeLevelOf(logger.name)}
       action={t.changeLevel}
-      run={(dryRun) => change('/api/nodes/{id}/loggers', { id }, { logger: logger.name, level: level || null }, dryRun)}
+      run={(previewed) =>
+        change('/api/nodes/{id}/loggers', { id }, { logger: logger.name, level: level || null }, previewed)
+      }
       preview={() => (
         <>
           <Facts

@@ -1,6 +1,6 @@
 // The dialogs that preview and start a rebalance or a drain, and the one that undoes a drain.
 import { useRef, useState } from 'preact/hooks';
-import { change, type PostBody, post, type Schema } from '../../api';
+import { change, type PostBody, type Previewed, post, type Schema } from '../../api';
 import { formatByteRate, formatBytes, formatCount, formatDuration, navigate } from '../../lib';
 import { ChangeDialog, Checkbox, type Children, Notice, Stat, Stats, Table, TextField, toast } from '../../ui';
 import { type NodeRow, Replicas } from './parts';
@@ -10,7 +10,7 @@ type Plan = Schema<'PlanPreview'>;
 
 const MIB = 1024 * 1024;
 const NAMED_TOPICS = 20;
-const DEFAULT_THROTTLE = '50';
+const DEFAULT_THROTTLE = 50 * MIB;
 
 function BeforeAfter({ before, after, format }: { before: number; after: number; format: (n: number) => string }) {
   if (format(before) === format(after)) return <span class="muted">{format(before)}</span>;
@@ -117,7 +117,12 @@ function Preview({ plan, throttle, nothing }: { plan: Plan; throttle?: number; n
   );
 }
 
-interface PlanDialogProps extends Children {
+interface ResumeProps {
+  /** The throttle of the moves that are continued, in bytes per second, or null if they have none. */
+  current?: number | null;
+}
+
+interface PlanDialogProps extends Children, ResumeProps {
   title: string;
   action: string;
   request: PostBody<'/api/reassignments/plan'>;
@@ -129,15 +134,25 @@ interface PlanDialogProps extends Children {
   onClose: () => void;
 }
 
-function PlanDialog({ title, action, request, nothing, needsMoves, invalid, onClose, children }: PlanDialogProps) {
-  const [rate, setRate] = useState(DEFAULT_THROTTLE);
-  const reviewed = useRef<Plan>();
+function PlanDialog({
+  title,
+  action,
+  request,
+  nothing,
+  needsMoves,
+  invalid,
+  current,
+  onClose,
+  children,
+}: PlanDialogProps) {
   const isDrain = !!request.drain;
+  const [rate, setRate] = useState(current === null && !isDrain ? '' : String((current ?? DEFAULT_THROTTLE) / MIB));
+  const reviewed = useRef<Plan>();
   const throttle = rate === '' ? undefined : Math.round(Number(rate) * MIB);
-  const run = async (dryRun: boolean) => {
-    const plan = (!dryRun && reviewed.current) || (await post('/api/reassignments/plan', {}, request));
+  const run = async (previewed?: Previewed) => {
+    const plan = (previewed && reviewed.current) || (await post('/api/reassignments/plan', {}, request));
     reviewed.current = plan;
-    const { command } = await change('/api/reassignments/start', {}, { plan: plan.id, throttle }, dryRun);
+    const { command } = await change('/api/reassignments/start', {}, { plan: plan.id, throttle }, previewed);
     return { command, plan };
   };
   return (
@@ -156,7 +171,7 @@ function PlanDialog({ title, action, request, nothing, needsMoves, invalid, onCl
       {children}
       <TextField
         type="number"
-        min={0.001}
+        min={1 / MIB}
         step="any"
         label={t.throttleField}
         hint={isDrain ? t.throttleHint : t.throttleOptional}
@@ -168,7 +183,11 @@ function PlanDialog({ title, action, request, nothing, needsMoves, invalid, onCl
   );
 }
 
-export function RebalanceDialog({ hasThrottles, onClose }: { hasThrottles?: boolean; onClose: () => void }) {
+export function RebalanceDialog({
+  hasThrottles,
+  current,
+  onClose,
+}: { hasThrottles?: boolean; onClose: () => void } & ResumeProps) {
   const [topics, setTopics] = useState('');
   return (
     <PlanDialog
@@ -177,6 +196,7 @@ export function RebalanceDialog({ hasThrottles, onClose }: { hasThrottles?: bool
       request={{ topics: topics.split(/[\s,]+/).filter(Boolean) }}
       nothing={hasThrottles ? t.onlyCleanup : t.balanced}
       needsMoves={!hasThrottles}
+      current={current}
       onClose={onClose}
     >
       <p>{t.rebalanceText}</p>
@@ -185,7 +205,12 @@ export function RebalanceDialog({ hasThrottles, onClose }: { hasThrottles?: bool
   );
 }
 
-export function DrainDialog({ nodes, initial, onClose }: { nodes: NodeRow[]; initial: number[]; onClose: () => void }) {
+export function DrainDialog({
+  nodes,
+  initial,
+  current,
+  onClose,
+}: { nodes: NodeRow[]; initial: number[]; onClose: () => void } & ResumeProps) {
   const [drain, setDrain] = useState(initial);
   const [fewerRacks, setFewerRacks] = useState(false);
   const brokers = nodes.filter((node) => node.is_broker);
@@ -196,6 +221,7 @@ export function DrainDialog({ nodes, initial, onClose }: { nodes: NodeRow[]; ini
       request={{ drain, allow_fewer_racks: fewerRacks }}
       nothing={t.onlyCordon}
       invalid={drain.length === 0}
+      current={current}
       onClose={onClose}
     >
       <p>{t.drainText}</p>
@@ -236,7 +262,7 @@ export function UndrainDialog({ id, onClose }: { id: number; onClose: () => void
     <ChangeDialog
       title={t.undrainOf(id)}
       action={t.undrain}
-      run={(dryRun) => change('/api/nodes/{id}/undrain', { id }, {}, dryRun)}
+      run={(previewed) => change('/api/nodes/{id}/undrain', { id }, {}, previewed)}
       preview={(result) => <CancelPreview {...result} />}
       done={t.undrained(id)}
       onDone={showWarnings}

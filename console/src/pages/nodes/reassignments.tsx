@@ -161,6 +161,9 @@ export function Reassignments() {
   const unfinished = interrupted ?? (status?.run?.phase === 'failed' ? status.run : undefined);
   const draining =
     unfinished?.drain ?? nodes.filter((node) => node.is_cordoned && node.replicas).map((node) => node.id);
+  // A new plan also sets the throttle of the moves in progress.
+  const throttle =
+    status?.all || unfinished ? (status?.throttle ?? unfinished?.throttle ?? null) : (status?.throttle ?? undefined);
   const resume = (
     <ChangeButton
       onClick={() => setDialog(draining.length > 0 ? { kind: 'drain', ids: draining } : { kind: 'rebalance' })}
@@ -225,15 +228,21 @@ export function Reassignments() {
         )}
       </Loaded>
       {dialog?.kind === 'rebalance' && (
-        <RebalanceDialog hasThrottles={status?.has_leftover_throttles || !!interrupted} onClose={close} />
+        <RebalanceDialog
+          hasThrottles={status?.has_leftover_throttles || !!interrupted}
+          current={throttle}
+          onClose={close}
+        />
       )}
-      {dialog?.kind === 'drain' && <DrainDialog nodes={nodes} initial={dialog.ids} onClose={close} />}
+      {dialog?.kind === 'drain' && (
+        <DrainDialog nodes={nodes} initial={dialog.ids} current={throttle} onClose={close} />
+      )}
       {dialog?.kind === 'cancel' && (
         <ChangeDialog
           danger
           title={dialog.run ? t.cancelRun : t.cancelAll}
           action={dialog.run ? t.cancelRun : t.cancelAll}
-          run={(dryRun) => change('/api/reassignments/cancel', {}, { run: dialog.run }, dryRun)}
+          run={(previewed) => change('/api/reassignments/cancel', {}, { run: dialog.run }, previewed)}
           preview={(result) => <CancelPreview {...result} />}
           done={t.cancelRequested}
           onDone={showWarnings}

@@ -1,7 +1,7 @@
 // The charts of the last hour, of the cluster or of one broker.
 import type { ComponentChildren } from 'preact';
 import { type Schema, useQuery } from '../../api';
-import { useParam } from '../../lib';
+import { formatTime, useParam } from '../../lib';
 import { Card, Chart, type ChartUnit, Loaded, Notice, Segmented } from '../../ui';
 import './style.css';
 import { t } from './text';
@@ -11,7 +11,7 @@ type Range = readonly [from: number, to: number];
 
 const PERIODS = { '5m': 300_000, '15m': 900_000, '1h': 3_600_000 };
 const MAX_DISKS = 6;
-const REASONS = ['unreachable', 'unsupported', 'denied'] as const;
+const REASONS = ['unreachable', 'refused', 'unsupported', 'denied'] as const;
 
 interface PanelProps {
   title: string;
@@ -70,12 +70,16 @@ function LagPanel({ lag, range }: { lag: Schema<'LagSeries'>; range: Range }) {
   );
 }
 
-function Missing({ missing }: { missing: Schema<'MissingNode'>[] }) {
-  if (missing.length === 0) return null;
+function Missing({ history: { missing, traffic, now_ms }, span }: { history: Schema<'ClusterHistory'>; span: number }) {
   const lines = REASONS.flatMap((reason) => {
     const nodes = missing.filter((it) => it.reason === reason).map((it) => it.node);
-    return nodes.length > 0 ? [t.missing[reason](nodes)] : [];
+    return nodes.length > 0 ? [t.missing[reason === 'refused' ? 'unreachable' : reason](nodes)] : [];
   });
+  for (const { node, until_ms } of traffic.gaps) {
+    if (until_ms > now_ms - span && missing.every((it) => it.node !== node))
+      lines.push(t.gap(node, formatTime(until_ms)));
+  }
+  if (lines.length === 0) return null;
   return (
     <Notice tone="neutral" title={t.missingTitle}>
       {lines.join('\n')}
@@ -160,7 +164,7 @@ function Charts({ node }: { node?: number }) {
       <Loaded query={query}>
         {(history) => (
           <>
-            <Missing missing={history.missing} />
+            <Missing history={history} span={PERIODS[period]} />
             {(node === undefined || !history.missing.some((it) => it.reason === 'unsupported')) && (
               <Panels history={history} span={PERIODS[period]} isCluster={node === undefined} />
             )}

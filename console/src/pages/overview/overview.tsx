@@ -6,6 +6,7 @@ import { Button, Card, Code, Empty, Grid, Link, Loaded, Notice, Page, Stat, Stat
 import { ClusterCharts } from './charts';
 import { Headline, Problems } from './problems';
 import { Recovery } from './recovery';
+import { Repairs } from './repairs';
 import { t } from './text';
 import { Tolerance } from './tolerance';
 
@@ -17,9 +18,9 @@ function Figures({ diagnosis: { figures, lag, is_controller_only, missing } }: {
   const controllers = (
     <Stat
       label={t.controllers}
-      value={t.outOf(voters_up, voters)}
+      value={t.outOf(voters_up ?? '?', voters)}
       hint={leader == null ? t.noLeader : t.active(leader)}
-      tone={leader == null ? 'bad' : voters_up < voters ? 'warn' : undefined}
+      tone={leader == null ? 'bad' : (voters_up ?? voters) < voters ? 'warn' : undefined}
       to={['nodes']}
     />
   );
@@ -128,10 +129,11 @@ export function Overview() {
           const isNew = figures?.topics === 0 && figures.bootstrap_servers.length > 0;
           return (
             <>
-              <Headline diagnosis={diagnosis} />
+              <Headline diagnosis={diagnosis} isStale={!!query.error} />
               {is_controller_only && <Notice>{t.controllerOnly}</Notice>}
               <Figures diagnosis={diagnosis} />
               <Problems problems={problems} />
+              <Repairs repairs={diagnosis.repairs} />
               {!is_controller_only && <Recovery />}
               {isNew && <FirstSteps servers={figures.bootstrap_servers} />}
               {!is_controller_only && <ClusterCharts />}

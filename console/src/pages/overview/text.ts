@@ -15,11 +15,35 @@ export const t = defineText(
   {
     overview: 'Overview',
     clusterId: 'Cluster',
-    healthy: 'The cluster is healthy',
     healthyDetail: 'All brokers are running, and all partitions are fully replicated.',
     quorumHealthy: 'The metadata quorum is healthy',
     controllerOnly: 'This node is only a controller. Open a broker’s console for partitions, traffic and lag.',
-    headline: { critical: 'Part of the cluster is unavailable', warning: 'The cluster needs attention' },
+    headline: {
+      healthy: 'The cluster is healthy',
+      partlyKnown: 'No outage is visible, but not everything could be checked',
+      degraded: 'The cluster is degraded',
+      down: 'Part of the cluster is unavailable',
+      unknown: 'The cluster’s health is unknown',
+    },
+    unchecked: {
+      quorum: 'Unknown: whether all controllers are running. That needs DESCRIBE on the cluster.',
+      denied_nodes: (nodes: number[]) =>
+        `Unknown: the disks and damaged replicas of ${listed('node', nodes)}. That needs DESCRIBE_CONFIGS on the cluster.`,
+      silent_nodes: (nodes: number[]) =>
+        `Unknown: the disks and damaged replicas of ${listed('node', nodes)}, which did not respond.`,
+      min_isr: (topics: number) =>
+        `Unknown: min.insync.replicas of ${counted(topics, 'topic')}, which decides whether writes work. That needs DESCRIBE_CONFIGS there.`,
+    },
+    showRecord: 'Show the record',
+    repairs: {
+      title: 'Repairs',
+      note: 'The last repairs of damaged replicas, losses first',
+      partition: 'Partition',
+      broker: 'Broker',
+      outcome: 'Outcome',
+      repaired: 'Repaired',
+      lost: 'Records given up',
+    },
     problems: 'Problems',
     problemCount: (count: number) => `${counted(count, 'problem')}, worst first`,
     showAll: (count: number) => `Show all ${count}`,
@@ -29,7 +53,7 @@ export const t = defineText(
 
     brokers: 'Brokers',
     controllers: 'Controllers',
-    outOf: (up: number, all: number) => `${up} of ${all}`,
+    outOf: (up: number | '?', all: number) => `${up} of ${all}`,
     running: 'running',
     active: (node: number) => `node ${node} is active`,
     noLeader: 'none is active',
@@ -76,6 +100,8 @@ export const t = defineText(
     node: (id: number | string) => `Node ${id}`,
     nodes: 'Nodes',
     missingTitle: 'The charts are incomplete',
+    gap: (node: number, time: string) =>
+      `Values before ${time} may lack broker ${node}, which was not running or has lost its history in a restart.`,
     missing: {
       unreachable: (nodes: number[]) =>
         `No response from ${listed('broker', nodes)}: current traffic there is missing.`,
@@ -88,6 +114,9 @@ export const t = defineText(
     tolerance: 'Fault tolerance',
     toleranceNote: 'The failures that the cluster survives now',
     survivesNode: 'Survives the failure of any one node',
+    maySurviveNode: 'Unknown whether it survives the failure of a node',
+    maySurviveRack: 'Unknown whether it survives the failure of a rack',
+    unknownSpare: 'Unknown whether the quorum survives a controller failure',
     needsNodes: (nodes: string[]) => `Does not survive the failure of node ${either(nodes)}`,
     singleNode: 'A single node has no fault tolerance',
     singleNodeAdvice: 'That is fine for development. In production, run three nodes and a replication factor of 3.',
@@ -146,11 +175,34 @@ export const t = defineText(
   {
     overview: '개요',
     clusterId: '클러스터',
-    healthy: '클러스터가 정상입니다',
     healthyDetail: '모든 브로커가 실행 중이고, 모든 파티션이 완전히 복제되어 있습니다.',
     quorumHealthy: '메타데이터 쿼럼이 정상입니다',
     controllerOnly: '이 노드는 컨트롤러 전용입니다. 파티션, 트래픽, 랙은 브로커의 콘솔에서 확인하세요.',
-    headline: { critical: '클러스터 일부를 사용할 수 없습니다', warning: '클러스터에 확인할 문제가 있습니다' },
+    headline: {
+      healthy: '클러스터가 정상입니다',
+      partlyKnown: '보이는 장애는 없지만 확인하지 못한 부분이 있습니다',
+      degraded: '클러스터 상태가 저하되었습니다',
+      down: '클러스터 일부를 사용할 수 없습니다',
+      unknown: '클러스터 상태를 알 수 없습니다',
+    },
+    unchecked: {
+      quorum: '모든 컨트롤러가 실행 중인지 알 수 없습니다. 클러스터에 대한 DESCRIBE 권한이 필요합니다.',
+      denied_nodes: (nodes) =>
+        `노드 ${nodes.join(', ')}의 디스크와 손상된 복제본을 알 수 없습니다. 클러스터에 대한 DESCRIBE_CONFIGS 권한이 필요합니다.`,
+      silent_nodes: (nodes) => `노드 ${nodes.join(', ')}의 응답이 없어 디스크와 손상된 복제본을 알 수 없습니다.`,
+      min_isr: (topics) =>
+        `토픽 ${formatCount(topics)}개는 쓰기 가능 여부를 결정하는 min.insync.replicas를 알 수 없습니다. 토픽에 대한 DESCRIBE_CONFIGS 권한이 필요합니다.`,
+    },
+    showRecord: '레코드 보기',
+    repairs: {
+      title: '복구',
+      note: '손상된 복제본의 최근 복구 내역, 유실부터 표시',
+      partition: '파티션',
+      broker: '브로커',
+      outcome: '결과',
+      repaired: '복구됨',
+      lost: '레코드 포기',
+    },
     problems: '문제',
     problemCount: (count) => `문제 ${formatCount(count)}개, 심각한 순`,
     showAll: (count) => `${count}개 모두 보기`,
@@ -207,6 +259,8 @@ export const t = defineText(
     node: (id) => `노드 ${id}`,
     nodes: '노드',
     missingTitle: '차트에 빠진 데이터가 있습니다',
+    gap: (node, time) =>
+      `${time} 이전 값에는 ${node}번 브로커가 빠져 있을 수 있습니다. 실행 중이 아니었거나 재시작하면서 기록을 잃었습니다.`,
     missing: {
       unreachable: (nodes) => `브로커 ${nodes.join(', ')}의 응답이 없어 현재 트래픽이 빠져 있습니다.`,
       denied: () =>
@@ -218,6 +272,9 @@ export const t = defineText(
     tolerance: '내결함성',
     toleranceNote: '클러스터가 지금 견딜 수 있는 장애',
     survivesNode: '어느 노드든 하나의 장애를 견딥니다',
+    maySurviveNode: '노드 장애를 견디는지 알 수 없습니다',
+    maySurviveRack: '랙(rack) 장애를 견디는지 알 수 없습니다',
+    unknownSpare: '쿼럼이 컨트롤러 장애를 견디는지 알 수 없습니다',
     needsNodes: (nodes) => `노드 ${nodes.join(', ')}의 장애를 견디지 못합니다`,
     singleNode: '단일 노드에는 내결함성이 없습니다',
     singleNodeAdvice: '개발용으로는 충분합니다. 운영 환경에서는 노드 3개와 복제 계수 3을 사용하세요.',

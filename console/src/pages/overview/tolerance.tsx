@@ -11,6 +11,10 @@ const MAX_EFFECTS = 5;
 
 const isHarmful = (effect: Effect) => effect.offline > 0 || effect.under_min_isr > 0 || effect.loses_quorum;
 
+/** Without these, a failure may do more harm than is shown. */
+const isKnown = (tolerance: Schema<'FaultTolerance'>) =>
+  tolerance.spare_voters != null && tolerance.topics_without_min_isr === 0;
+
 function Verdict({ tone, title, children }: { tone: keyof typeof ICONS; title: string } & Children) {
   return (
     <li class={`overview-verdict tone-${tone}`}>
@@ -54,8 +58,14 @@ function OfNodes({ tolerance }: { tolerance: Schema<'FaultTolerance'> }) {
   const harmful = tolerance.nodes.filter(isHarmful);
   return (
     <Verdict
-      tone={harmful.length > 0 ? 'warn' : 'good'}
-      title={harmful.length > 0 ? t.needsNodes(harmful.map((it) => it.name)) : t.survivesNode}
+      tone={harmful.length > 0 ? 'warn' : isKnown(tolerance) ? 'good' : 'neutral'}
+      title={
+        harmful.length > 0
+          ? t.needsNodes(harmful.map((it) => it.name))
+          : isKnown(tolerance)
+            ? t.survivesNode
+            : t.maySurviveNode
+      }
     >
       <Effects effects={harmful} label={t.node} />
       {harmful.some((it) => it.topics.length > 0) && <p>{t.replicationAdvice}</p>}
@@ -64,7 +74,8 @@ function OfNodes({ tolerance }: { tolerance: Schema<'FaultTolerance'> }) {
   );
 }
 
-function OfRacks({ tolerance: { racks, nodes_without_rack } }: { tolerance: Schema<'FaultTolerance'> }) {
+function OfRacks({ tolerance }: { tolerance: Schema<'FaultTolerance'> }) {
+  const { racks, nodes_without_rack } = tolerance;
   if (racks.length === 0) {
     return (
       <Verdict tone="neutral" title={t.noRacks}>
@@ -75,11 +86,34 @@ function OfRacks({ tolerance: { racks, nodes_without_rack } }: { tolerance: Sche
   const harmful = racks.filter(isHarmful);
   return (
     <Verdict
-      tone={harmful.length > 0 ? 'warn' : 'good'}
-      title={harmful.length > 0 ? t.needsRacks(harmful.map((it) => it.name)) : t.survivesRack}
+      tone={harmful.length > 0 ? 'warn' : isKnown(tolerance) ? 'good' : 'neutral'}
+      title={
+        harmful.length > 0
+          ? t.needsRacks(harmful.map((it) => it.name))
+          : isKnown(tolerance)
+            ? t.survivesRack
+            : t.maySurviveRack
+      }
     >
       <Effects effects={harmful} label={t.rack} />
       {nodes_without_rack.length > 0 && <p>{t.withoutRack(nodes_without_rack)}</p>}
+    </Verdict>
+  );
+}
+
+function OfQuorum({ spare, figures }: { spare?: number | null; figures: Schema<'ClusterFigures'> }) {
+  const { leader, voters, voters_up } = figures;
+  if (leader == null) {
+    return (
+      <Verdict tone="bad" title={t.noMajority}>
+        <p>{t.noFailover}</p>
+      </Verdict>
+    );
+  }
+  if (spare == null || voters_up == null) return <Verdict tone="neutral" title={t.unknownSpare} />;
+  return (
+    <Verdict tone={spare > 0 ? 'good' : 'warn'} title={spare > 0 ? t.spareVoters(spare) : t.noSpareVoter}>
+      <p>{t.voters(voters_up, voters, Math.floor(voters / 2) + 1)}</p>
     </Verdict>
   );
 }
@@ -90,10 +124,9 @@ export function Tolerance({
   diagnosis: Schema<'Diagnosis'>;
 }) {
   if (!tolerance || !figures) return null;
-  const spare = tolerance.spare_voters;
   const isSingleNode = figures.brokers === 1 && figures.voters === 1 && tolerance.nodes.length === 1;
   // Without a quorum no leader is elected, so no partition survives the failure of its leader.
-  const hasFailover = spare != null && !is_controller_only;
+  const hasFailover = figures.leader != null && !is_controller_only;
   return (
     <Card title={t.tolerance} description={t.toleranceNote}>
       <ul class="overview-verdicts" aria-label={t.tolerance}>
@@ -104,16 +137,7 @@ export function Tolerance({
         ) : (
           <>
             {hasFailover && <OfNodes tolerance={tolerance} />}
-            <Verdict
-              tone={spare == null ? 'bad' : spare > 0 ? 'good' : 'warn'}
-              title={spare == null ? t.noMajority : spare > 0 ? t.spareVoters(spare) : t.noSpareVoter}
-            >
-              <p>
-                {spare == null
-                  ? t.noFailover
-                  : t.voters(figures.voters_up, figures.voters, Math.floor(figures.voters / 2) + 1)}
-              </p>
-            </Verdict>
+            <OfQuorum spare={tolerance.spare_voters} figures={figures} />
             {hasFailover && <OfRacks tolerance={tolerance} />}
           </>
         )}

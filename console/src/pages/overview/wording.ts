@@ -16,7 +16,7 @@ type Wordings = { [Kind in Details['kind']]: (problem: Extract<Details, { kind: 
 
 const sentences = (...parts: (string | false)[]) => parts.filter(Boolean).join(' ');
 
-/** Joins the sentences for the brokers that are down, that have a failed disk and that lag, if there are any. */
+/** Joins the sentences for the brokers that are down, that have an offline replica and that lag, if there are any. */
 const byBrokers = (partitions: Partitions, ...texts: ((ids: number[]) => string)[]) =>
   sentences(
     ...[partitions.down_brokers, partitions.failed_disk_brokers, partitions.lagging_brokers].map(
@@ -24,13 +24,15 @@ const byBrokers = (partitions: Partitions, ...texts: ((ids: number[]) => string)
     ),
   );
 
+const repairCommand = ({ topic, partition }: Schema<'DamagedReplica'>) => `ottla repair -t ${topic} -p ${partition}`;
+
 const are = (count: number) => (count === 1 ? 'is' : 'are');
 
 const causes = (partitions: Partitions) =>
   byBrokers(
     partitions,
     (ids) => `${listed('Broker', ids)} ${are(ids.length)} down.`,
-    (ids) => `A log directory has failed on ${listed('broker', ids)}.`,
+    (ids) => `Replicas on ${listed('broker', ids)} are offline: they are damaged, or their log directory has failed.`,
     (ids) => `Replicas on ${listed('broker', ids)} are out of sync, as after a restart or during a reassignment.`,
   );
 
@@ -38,7 +40,7 @@ const fixes = (partitions: Partitions) =>
   byBrokers(
     partitions,
     (ids) => `Start ${listed('broker', ids)}.`,
-    (ids) => `Replace the failed disk of ${listed('broker', ids)}.`,
+    (ids) => `See the other problems and the log of ${listed('broker', ids)}.`,
     (ids) => `If ${listed('broker', ids)} cannot catch up, check the disks, the network and replication throttles.`,
   );
 
@@ -57,6 +59,46 @@ const en: Wordings = {
     ),
     fix: 'Start the stopped controllers with their own disks. If they are running, check the network between them.',
   }),
+  shared_address: ({ nodes, address }) => ({
+    title: `${listed('Broker', nodes)} advertise the same address`,
+    cause: `Clients reach only one of them at ${address}.`,
+    fix: 'Give each its own advertised.listeners.',
+  }),
+  clients_refused: ({ node, error }) => ({
+    title: `Broker ${node} refuses clients`,
+    cause: error,
+    fix: 'See the broker’s log, and check its certificates and security settings.',
+  }),
+  replica_damaged: ({ replica, stops_consumers }) => ({
+    title: `${replica.topic}-${replica.partition} is damaged on broker ${replica.node}`,
+    cause:
+      replica.stuck_offset == null
+        ? 'The broker is repairing it from the other replicas.'
+        : sentences(
+            `No running replica has a good copy of offset ${formatCount(replica.stuck_offset)}.`,
+            stops_consumers && 'Consumers stop there.',
+          ),
+    fix:
+      replica.stuck_offset == null
+        ? 'Nothing is needed. If it happens again, check the disk.'
+        : `${replica.awaited_brokers.length > 0 ? `Start ${listed('broker', replica.awaited_brokers)}` : 'Restore the file from a copy'}, or give up the damaged records with ${repairCommand(replica)}.`,
+  }),
+  more_replicas_damaged: ({ node, count }) => ({
+    title: `Broker ${node} has ${counted(count, 'more damaged replica')}`,
+    cause:
+      'They are too many to list, belong to topics that you may not describe, or the broker’s release does not name them.',
+    fix: 'See the broker’s log, or run ottla check.',
+  }),
+  group_stuck: ({ group, topic, partition, offset, seconds, period_ms, is_committed }) => ({
+    title: is_committed ? `Group ${group} is stuck` : `Group ${group} may be stuck`,
+    cause: sentences(
+      is_committed
+        ? `Its offset in ${topic}-${partition} has stayed at ${formatCount(offset)} for at least ${formatDuration(period_ms)}.`
+        : `It has committed nothing in ${topic}-${partition}: it is stuck at offset ${formatCount(offset)}, or started at the end of the log.`,
+      `That record is ${formatDuration(seconds * 1000)} old.`,
+    ),
+    fix: 'Look at the record, and for errors in the consumer’s log. To skip the record, stop the group and reset its offset.',
+  }),
   partitions_offline: ({ partitions }) => ({
     title: `${counted(partitions.count, 'partition')} ${are(partitions.count)} offline`,
     cause: sentences(causes(partitions), 'Without a leader, a partition can be neither read nor written.'),
@@ -73,9 +115,12 @@ const en: Wordings = {
     cause: sentences(causes(partitions), 'Writes with acks=all fail.'),
     fix: sentences(fixes(partitions), 'Lowering min.insync.replicas accepts writes again, with less durability.'),
   }),
-  under_replicated: ({ partitions }) => ({
+  under_replicated: ({ partitions, is_serving }) => ({
     title: `${counted(partitions.count, 'partition')} ${are(partitions.count)} under-replicated`,
-    cause: sentences(causes(partitions), 'Reads and writes still work, with fewer copies.'),
+    cause: sentences(
+      causes(partitions),
+      is_serving ? 'Reads and writes still work, with fewer copies.' : 'Reads or writes may fail.',
+    ),
     fix: fixes(partitions),
   }),
   partitions_moving: ({ partitions }) => ({
@@ -110,12 +155,14 @@ const en: Wordings = {
     cause: `Segments with ${formatBytes(lag_bytes)} have waited for up to ${formatDuration(lag_ms)}. They stay on disk until they are uploaded.`,
     fix: 'Check the store and the network. Raise remote.log.manager.copy.max.bytes.per.second or remote.log.manager.copier.thread.pool.size.',
   }),
-  broker_down: ({ node, address, is_fenced }) => ({
+  broker_down: ({ node, address, is_fenced, is_controller_up }) => ({
     title: `Broker ${node} is down`,
     cause: is_fenced
       ? `The controller has fenced it (${address}): it has stopped, is still starting, or cannot send heartbeats.`
       : `It does not respond at ${address}, and no controller has heard from it.`,
-    fix: 'Check its process and its log, and start it. If it is gone for good, move its replicas and remove it.',
+    fix: is_controller_up
+      ? `Its controller runs, so check its log. If it is no longer a broker, run kafka-cluster.sh unregister --id ${node}.`
+      : 'Check its process and its log, and start it. If it is gone for good, move its replicas and remove it.',
   }),
   broker_unreachable: ({ node, address, error }) => ({
     title: `This node cannot reach broker ${node}`,
@@ -182,7 +229,7 @@ const causesKo = (partitions: Partitions) =>
   byBrokers(
     partitions,
     (ids) => `${ids.join(', ')}번 브로커가 중단되었습니다.`,
-    (ids) => `${ids.join(', ')}번 브로커의 로그 디렉터리에 장애가 났습니다.`,
+    (ids) => `${ids.join(', ')}번 브로커의 복제본이 손상되었거나 로그 디렉터리 장애로 오프라인입니다.`,
     (ids) => `${ids.join(', ')}번 브로커의 복제본이 뒤처져 있습니다. 재시작 직후나 재할당 중에는 정상입니다.`,
   );
 
@@ -190,7 +237,7 @@ const fixesKo = (partitions: Partitions) =>
   byBrokers(
     partitions,
     (ids) => `${ids.join(', ')}번 브로커를 시작하세요.`,
-    (ids) => `${ids.join(', ')}번 브로커의 고장 난 디스크를 교체하세요.`,
+    (ids) => `${ids.join(', ')}번 브로커의 다른 문제와 로그를 확인하세요.`,
     (ids) => `${ids.join(', ')}번 브로커가 따라잡지 못하면 디스크, 네트워크, 복제 스로틀을 확인하세요.`,
   );
 
@@ -209,6 +256,45 @@ const ko: Wordings = {
     ),
     fix: '중단된 컨트롤러를 원래 디스크로 시작하세요. 이미 실행 중이라면 컨트롤러 사이의 네트워크를 확인하세요.',
   }),
+  shared_address: ({ nodes, address }) => ({
+    title: `${nodes.join(', ')}번 브로커가 같은 주소를 알립니다`,
+    cause: `클라이언트는 ${address}에서 그중 하나에만 접속합니다.`,
+    fix: '브로커마다 다른 advertised.listeners를 설정하세요.',
+  }),
+  clients_refused: ({ node, error }) => ({
+    title: `${node}번 브로커가 클라이언트를 거부합니다`,
+    cause: error,
+    fix: '브로커의 로그를 보고 인증서와 보안 설정을 확인하세요.',
+  }),
+  replica_damaged: ({ replica, stops_consumers }) => ({
+    title: `${replica.node}번 브로커의 ${replica.topic}-${replica.partition} 복제본이 손상되었습니다`,
+    cause:
+      replica.stuck_offset == null
+        ? '브로커가 다른 복제본에서 복구하고 있습니다.'
+        : sentences(
+            `실행 중인 어느 복제본에도 오프셋 ${formatCount(replica.stuck_offset)}의 온전한 사본이 없습니다.`,
+            stops_consumers && '컨슈머는 그 위치에서 멈춥니다.',
+          ),
+    fix:
+      replica.stuck_offset == null
+        ? '조치할 필요가 없습니다. 반복되면 디스크를 점검하세요.'
+        : `${replica.awaited_brokers.length > 0 ? `${replica.awaited_brokers.join(', ')}번 브로커를 시작하거나` : '사본에서 파일을 복원하거나'}, ${repairCommand(replica)} 명령으로 손상된 레코드를 포기하세요.`,
+  }),
+  more_replicas_damaged: ({ node, count }) => ({
+    title: `${node}번 브로커에 손상된 복제본이 ${formatCount(count)}개 더 있습니다`,
+    cause: '수가 너무 많거나, 조회 권한이 없는 토픽이거나, 브로커의 버전이 이름을 보고하지 않아 나열하지 않았습니다.',
+    fix: '브로커의 로그를 확인하거나 ottla check를 실행하세요.',
+  }),
+  group_stuck: ({ group, topic, partition, offset, seconds, period_ms, is_committed }) => ({
+    title: is_committed ? `${group} 그룹이 멈춰 있습니다` : `${group} 그룹이 멈춰 있을 수 있습니다`,
+    cause: sentences(
+      is_committed
+        ? `${topic}-${partition}의 오프셋이 ${formatDuration(period_ms)} 이상 ${formatCount(offset)}에 머물러 있습니다.`
+        : `${topic}-${partition}에 커밋한 적이 없습니다. 오프셋 ${formatCount(offset)}에서 멈췄거나 로그의 끝에서 시작했습니다.`,
+      `이 레코드는 ${formatDuration(seconds * 1000)} 전에 기록되었습니다.`,
+    ),
+    fix: '레코드와 컨슈머 로그의 오류를 확인하세요. 레코드를 건너뛰려면 그룹을 중지하고 오프셋을 재설정하세요.',
+  }),
   partitions_offline: ({ partitions }) => ({
     title: `파티션 ${formatCount(partitions.count)}개가 오프라인입니다`,
     cause: sentences(causesKo(partitions), '리더가 없는 파티션은 읽거나 쓸 수 없습니다.'),
@@ -225,9 +311,12 @@ const ko: Wordings = {
     cause: sentences(causesKo(partitions), 'acks=all 쓰기가 실패합니다.'),
     fix: sentences(fixesKo(partitions), 'min.insync.replicas를 낮추면 다시 쓸 수 있지만 내구성이 떨어집니다.'),
   }),
-  under_replicated: ({ partitions }) => ({
+  under_replicated: ({ partitions, is_serving }) => ({
     title: `파티션 ${formatCount(partitions.count)}개의 복제가 부족합니다`,
-    cause: sentences(causesKo(partitions), '사본은 줄었지만 읽기와 쓰기는 계속됩니다.'),
+    cause: sentences(
+      causesKo(partitions),
+      is_serving ? '사본은 줄었지만 읽기와 쓰기는 계속됩니다.' : '읽기나 쓰기가 실패할 수 있습니다.',
+    ),
     fix: fixesKo(partitions),
   }),
   partitions_moving: ({ partitions }) => ({
@@ -261,12 +350,14 @@ const ko: Wordings = {
     cause: `${formatBytes(lag_bytes)}의 세그먼트가 최대 ${formatDuration(lag_ms)} 동안 대기 중입니다. 업로드될 때까지 디스크에 남습니다.`,
     fix: '저장소와 네트워크를 확인하세요. remote.log.manager.copy.max.bytes.per.second 또는 remote.log.manager.copier.thread.pool.size를 높이세요.',
   }),
-  broker_down: ({ node, address, is_fenced }) => ({
+  broker_down: ({ node, address, is_fenced, is_controller_up }) => ({
     title: `${node}번 브로커가 중단되었습니다`,
     cause: is_fenced
       ? `컨트롤러가 이 브로커(${address})를 펜싱했습니다. 종료되었거나, 아직 시작 중이거나, 하트비트를 보내지 못하고 있습니다.`
       : `${address}에서 응답하지 않으며 컨트롤러와도 통신하지 않습니다.`,
-    fix: '프로세스와 로그를 확인하고 다시 시작하세요. 복구할 수 없다면 복제본을 옮긴 뒤 브로커를 제거하세요.',
+    fix: is_controller_up
+      ? `이 노드의 컨트롤러는 실행 중이니 로그를 확인하세요. 더 이상 브로커가 아니라면 kafka-cluster.sh unregister --id ${node} 명령을 실행하세요.`
+      : '프로세스와 로그를 확인하고 다시 시작하세요. 복구할 수 없다면 복제본을 옮긴 뒤 브로커를 제거하세요.',
   }),
   broker_unreachable: ({ node, address, error }) => ({
     title: `이 노드에서 ${node}번 브로커에 접속할 수 없습니다`,

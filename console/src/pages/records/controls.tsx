@@ -1,7 +1,7 @@
 // The form that selects records: start position, partition, isolation level and search.
 import { Search, X } from 'lucide';
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { common, type QueryValues, setParams } from '../../lib';
+import { common, type QueryValues, setParams, ungrouped } from '../../lib';
 import { Button, Checkbox, type Children, Select, TextField, Toolbar } from '../../ui';
 import { t } from './text';
 import { FIRST_PAGE, fromWallTime, isZone, SCOPES, type View, wallTime } from './view';
@@ -22,8 +22,9 @@ function useDraft<T extends object>(applied: T): [T, (changes: Partial<T>) => vo
   return [draft, (changes) => setDraft((old) => ({ ...old, ...changes }))];
 }
 
-function seekOf({ from, zone, isLive }: View) {
-  const seek = { start: 'latest' as Start, offset: '', date: '', zone, error: '' };
+function seekOf({ from, zone, isLive, selection: { end_ms } }: View) {
+  const end = end_ms === undefined ? '' : wallTime(end_ms, zone);
+  const seek = { start: 'latest' as Start, offset: '', date: '', end, zone, error: '' };
   if (isLive || from === 'latest') return seek;
   if (from === 'earliest') return { ...seek, start: from as Start };
   if (from[0] === '@') return { ...seek, start: 'date' as Start, date: wallTime(Number(from.slice(1)), zone) };
@@ -32,27 +33,40 @@ function seekOf({ from, zone, isLive }: View) {
 
 export function PositionForm({ view, partitions, children }: { view: View; partitions: number } & Children) {
   const [seek, change] = useDraft(seekOf(view));
-  const go = (from?: string, zone?: string) => select({ from, zone, live: undefined });
+  const go = (from?: string, zone?: string, to?: string) => select({ from, to, zone, live: undefined });
+  const apply = ({ start, offset, date, end, zone }: typeof seek) => {
+    if (start === 'latest' || start === 'earliest') return go(start === 'latest' ? undefined : start);
+    if (start === 'offset')
+      return /^\d+$/.test(ungrouped(offset)) ? go(ungrouped(offset)) : change({ error: t.badOffset });
+    if (!isZone(zone)) return change({ error: t.badZone });
+    const [from, to] = [fromWallTime(date, zone), end ? fromWallTime(end, zone) : null];
+    if (from === undefined || to === undefined) return change({ error: t.badDate });
+    return to !== null && to <= from
+      ? change({ error: t.badEnd })
+      : go(`@${from}`, zone, to === null ? undefined : `@${to}`);
+  };
   const setStart = (start: Start) => {
-    change({ start, error: '', date: seek.date || wallTime(Date.now() - HOUR_MS, view.zone) });
-    if (start === 'latest' || start === 'earliest') go(start === 'latest' ? undefined : start);
+    const next = { ...seek, start, error: '', date: seek.date || wallTime(Date.now() - HOUR_MS, view.zone) };
+    change(next);
+    if (start !== 'offset') apply(next);
   };
   const submit = (event: Event) => {
     event.preventDefault();
-    if (seek.start === 'offset') {
-      const offset = seek.offset.replace(/[\s,]/g, '');
-      return /^\d+$/.test(offset) ? go(offset) : change({ error: t.badOffset });
-    }
-    if (!isZone(seek.zone)) return change({ error: t.badZone });
-    const time = fromWallTime(seek.date, seek.zone);
-    return time === undefined ? change({ error: t.badDate }) : go(`@${time}`, seek.zone);
+    apply(seek);
+  };
+  // What is typed also counts for a search or an export that follows without Go.
+  const applyEdits = ({ target, relatedTarget }: FocusEvent) => {
+    const isNextField =
+      relatedTarget instanceof HTMLInputElement && relatedTarget.form === (target as HTMLInputElement).form;
+    if (target instanceof HTMLInputElement && !isNextField && JSON.stringify(seek) !== JSON.stringify(seekOf(view)))
+      apply(seek);
   };
   const { partition, read_committed } = view.selection;
   const numbers = Array.from({ length: partitions }, (_, index) => index);
   if (partition !== undefined && partition >= partitions) numbers.push(partition);
   return (
     <div class="records-position">
-      <form onSubmit={submit}>
+      <form onSubmit={submit} onFocusOut={applyEdits}>
         <Toolbar>
           <Select
             label={t.startAt}
@@ -71,6 +85,13 @@ export function PositionForm({ view, partitions, children }: { view: View; parti
                 step={1}
                 value={seek.date}
                 onChange={(date) => change({ date, error: '' })}
+              />
+              <TextField
+                label={t.end}
+                type="datetime-local"
+                step={1}
+                value={seek.end}
+                onChange={(end) => change({ end, error: '' })}
               />
               <TextField
                 label={t.zone}

@@ -19,6 +19,8 @@ interface Status {
   /** The records that were left out because their transactions are aborted, or have not ended. */
   aborted: number;
   unstable: number;
+  /** The records that the search saw only as bytes. */
+  undecoded: number;
   covered: number;
   remaining: number;
   isRunning: boolean;
@@ -51,6 +53,7 @@ export function ExportDialog({ topic, view, page, onClose }: ExportProps) {
       omitted: 0,
       aborted: 0,
       unstable: 0,
+      undecoded: 0,
       covered: 0,
       remaining: 0,
       isRunning: true,
@@ -61,8 +64,11 @@ export function ExportDialog({ topic, view, page, onClose }: ExportProps) {
     try {
       // Uncommitted records are dropped here and not by the broker, which would also hide all that follow an open one.
       const selection = { ...view.selection, read_committed: false };
-      const newest = () => post(READ, { topic }, { ...selection, search: undefined, limit: 1 }, signal);
-      const bounds = scope === 'page' && page ? page : { older: 'earliest', newer: (await newest()).newer };
+      const newest = () => post(READ, { topic }, { partition: selection.partition, limit: 1 }, signal);
+      const bounds =
+        scope === 'page' && page
+          ? page
+          : { older: view.isNewestFirst ? 'earliest' : view.from, newer: (await newest()).newer };
       const range = { ...selection, until: bounds.newer, limit: 500, max_bytes: MAX_FIELD_BYTES };
       for (let from = bounds.older, size = 0; ; ) {
         const step = await post(READ, { topic }, { ...range, from, direction: 'forward' }, signal);
@@ -78,6 +84,7 @@ export function ExportDialog({ topic, view, page, onClose }: ExportProps) {
         const omitted = rows.filter(omission).length;
         now.omitted += omitted;
         now.records += rows.length - omitted;
+        now.undecoded += step.undecoded;
         now.covered += step.covered;
         now.remaining = step.remaining;
         now.problems = step.troubles;
@@ -90,6 +97,7 @@ export function ExportDialog({ topic, view, page, onClose }: ExportProps) {
       now.problems = [...now.problems, signal.aborted ? t.exportStopped : messageOf(error)];
     }
     if (now.omitted > 0) now.problems = [...now.problems, t.omitted(formatCount(now.omitted))];
+    if (now.undecoded > 0) now.problems = [...now.problems, t.undecoded(formatCount(now.undecoded))];
     if (now.unstable > 0) now.problems = [...now.problems, t.unstableLeftOut(formatCount(now.unstable))];
     const isWhole = now.problems.length === 0;
     if (isWhole || now.records + now.omitted > 0) {
@@ -126,7 +134,7 @@ export function ExportDialog({ topic, view, page, onClose }: ExportProps) {
         hint={scope === 'all' && t.exportAllHint}
         options={[
           { value: 'page', label: t.thisPage, disabled: !page },
-          { value: 'all', label: view.selection.search ? t.allMatches : t.allRecords },
+          { value: 'all', label: view.isSearch ? t.allMatches : t.allRecords },
         ]}
       />
       <Segmented

@@ -34,7 +34,8 @@ type Reading = ReturnType<typeof useReading>;
 function searchSummary(page: RecordsPage): string {
   const covered = formatCount(page.covered);
   if (page.remaining > 0) return t.searched(covered, formatCount(page.remaining));
-  if (page.troubles.length > 0 || page.records.some((row) => row.unreadable)) return t.searchedPart(covered);
+  if (page.troubles.length + page.undecoded > 0 || page.records.some((row) => row.unreadable))
+    return t.searchedPart(covered);
   return page.behind > 0 ? t.searchedRange(covered, formatCount(page.behind)) : t.searchedAll(covered);
 }
 
@@ -53,7 +54,7 @@ function Status({ view, reading }: { view: View; reading: Reading }) {
       </>
     );
   const count = formatCount(page?.records.filter((row) => !row.unreadable).length);
-  if (!view.selection.search) return <span class="muted">{page && t.count(count)}</span>;
+  if (!view.isSearch) return <span class="muted">{page && t.count(count)}</span>;
   return (
     <>
       {state !== 'done' && (
@@ -140,14 +141,14 @@ function Results({ view, reading }: { view: View; reading: Reading }) {
     return (
       <>
         <ErrorState error={error} onRetry={isBadPosition ? undefined : reading.reload} />
-        {isBadPosition && <Button onClick={() => select({ from: undefined })}>{t.startOver}</Button>}
+        {isBadPosition && <Button onClick={() => select({ from: undefined, to: undefined })}>{t.startOver}</Button>}
       </>
     );
   }
   if (!page && state === 'running') return <Loading />;
   const isWhole = page && page.remaining + page.behind + page.unstable + page.troubles.length === 0;
   let empty = isWhole ? <Empty title={t.none}>{t.noneHint}</Empty> : <Empty title={t.noneHere} />;
-  if (view.selection.search) empty = <Empty title={state === 'done' ? common.noMatches : t.noMatchesYet} />;
+  if (view.isSearch) empty = <Empty title={state === 'done' ? common.noMatches : t.noMatchesYet} />;
   if (view.isLive) empty = <Empty title={t.waiting} icon={Radio} />;
   return <Card flush>{empty}</Card>;
 }
@@ -165,7 +166,7 @@ export function RecordsTab({ topic }: { topic: string }) {
   const isAtEnd = isSettled && (view.isBackward ? page?.behind : page?.remaining) === 0;
   const arrivals = useArrivals(topic, view, isAtEnd ? page?.newer : undefined);
   const canFill =
-    arrivals > 0 && page?.records.length === 0 && !view.selection.search && !(view.isBackward && !view.isFirstPage);
+    arrivals > 0 && page?.records.length === 0 && !view.isSearch && !(view.isBackward && !view.isFirstPage);
   useEffect(() => {
     if (canFill) reload();
   }, [canFill, reload]);
@@ -177,7 +178,11 @@ export function RecordsTab({ topic }: { topic: string }) {
   return (
     <Stack>
       <PositionForm view={view} partitions={partitions.current}>
-        <Button icon={Radio} pressed={view.isLive} onClick={() => select({ live: !view.isLive && 1, from: undefined })}>
+        <Button
+          icon={Radio}
+          pressed={view.isLive}
+          onClick={() => select({ live: !view.isLive && 1, from: undefined, to: undefined })}
+        >
           {t.live}
         </Button>
         <Button icon={Download} onClick={() => setDialog('export')}>

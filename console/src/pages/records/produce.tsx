@@ -1,7 +1,7 @@
 // The dialogs that produce a new record and resend an existing one.
 import { Plus, X } from 'lucide';
 import { useState } from 'preact/hooks';
-import { change, type Schema, useQuery } from '../../api';
+import { change, type Previewed, type Schema, useQuery } from '../../api';
 import { formatBytes } from '../../lib';
 import { Button, ChangeDialog, Checkbox, Facts, FormRow, Notice, Select, TextArea, TextField } from '../../ui';
 import { isUncommitted, type Row } from './bytes';
@@ -16,10 +16,12 @@ interface Input {
   format: (typeof INPUTS)[number];
   data: string;
   subject: string;
+  /** The chosen message of a Protobuf schema. */
+  message?: string;
 }
 
-const toApi = ({ format, data, subject }: Input) =>
-  format === 'null' ? null : { format, data, subject: format === 'schema' ? subject : undefined };
+const toApi = ({ format, data, subject, message }: Input) =>
+  format === 'null' ? null : { format, data, ...(format === 'schema' && { subject: subject.trim(), message }) };
 
 function partitionOf(text: string): number | undefined {
   if (!/^\d{0,9}$/.test(text.trim())) throw new Error(t.badPartition);
@@ -50,6 +52,23 @@ function SubjectField({ label, value, onChange }: { label: string; value: string
   return <TextField {...{ label, value, onChange, suggestions }} required error={problem} hint={t.subjectHint} />;
 }
 
+function MessageField({
+  label,
+  input,
+  onChange,
+}: {
+  label: string;
+  input: Input;
+  onChange: (message: string) => void;
+}) {
+  const subject = input.subject.trim();
+  const messages =
+    useQuery('/api/schemas/{subject}', { subject }, { every: false, enabled: !!subject }).data?.messages ?? [];
+  if (messages.length < 2) return null;
+  const options = messages.map((value) => ({ value, label: value }));
+  return <Select {...{ label, options, onChange }} value={input.message ?? messages[0] ?? ''} />;
+}
+
 function InputFields({
   part,
   input,
@@ -57,14 +76,14 @@ function InputFields({
 }: {
   part: 'key' | 'value';
   input: Input;
-  onChange: (input: Input) => void;
+  onChange: (changes: Partial<Input>) => void;
 }) {
   const { format, data, subject } = input;
   const field = {
     label: t[part],
     mono: true,
     value: data,
-    onChange: (text: string) => onChange({ ...input, data: text }),
+    onChange: (text: string) => onChange({ data: text }),
   };
   const nullLabel = part === 'value' ? t.nullValue : t.inputs.null;
   return (
@@ -83,16 +102,19 @@ function InputFields({
         <Select
           label={t.formatOf[part]}
           value={format}
-          onChange={(next) => onChange({ ...input, format: next })}
+          onChange={(next) => onChange({ format: next })}
           options={INPUTS.map((value) => ({ value, label: value === 'null' ? nullLabel : t.inputs[value] }))}
         />
       </div>
       {format === 'schema' && (
-        <SubjectField
-          label={t.subjectOf[part]}
-          value={subject}
-          onChange={(next) => onChange({ ...input, subject: next })}
-        />
+        <>
+          <SubjectField
+            label={t.subjectOf[part]}
+            value={subject}
+            onChange={(next) => onChange({ subject: next, message: undefined })}
+          />
+          <MessageField label={t.messageOf[part]} input={input} onChange={(message) => onChange({ message })} />
+        </>
       )}
     </>
   );
@@ -107,21 +129,29 @@ interface DialogProps {
 let nextHeaderId = 0;
 
 export function ProduceDialog({ topic, ...dialog }: DialogProps) {
-  const [key, setKey] = useState<Input>({ format: 'text', data: '', subject: `${topic}-key` });
-  const [value, setValue] = useState<Input>({ format: 'text', data: '', subject: `${topic}-value` });
+  const schemas = useQuery('/api/schemas', { topic }, { every: false });
+  const [edits, setEdits] = useState<Record<'key' | 'value', Partial<Input>>>({ key: {}, value: {} });
+  const inputOf = (part: 'key' | 'value'): Input => {
+    const subject = `${topic}-${part}`;
+    const hasSchema = schemas.data?.subjects.some((it) => it.subject === subject);
+    return { format: hasSchema ? 'schema' : 'text', data: '', subject, ...edits[part] };
+  };
+  const [key, value] = [inputOf('key'), inputOf('value')];
+  const editor = (part: 'key' | 'value') => (changes: Partial<Input>) =>
+    setEdits((old) => ({ ...old, [part]: { ...old[part], ...changes } }));
   const [headers, setHeaders] = useState<(Input & { id: number; name: string })[]>([]);
   const [partition, setPartition] = useState('');
   const edit = (id: number, changes: Partial<(typeof headers)[number]>) =>
     setHeaders((all) => all.map((header) => (header.id === id ? { ...header, ...changes } : header)));
   const add = () => setHeaders([...headers, { id: nextHeaderId++, name: '', format: 'text', data: '', subject: '' }]);
-  const run = (dryRun: boolean) => {
+  const run = (previewed?: Previewed) => {
     const record = {
       partition: partitionOf(partition),
-      key: key.format === 'text' && key.data === '' ? null : toApi(key),
+      key: ['text', 'schema'].includes(key.format) && key.data === '' ? null : toApi(key),
       value: toApi(value),
       headers: headers.map((header) => ({ key: header.name, value: toApi(header) })),
     };
-    return change('/api/topics/{topic}/records/produce', { topic }, record, dryRun);
+    return change('/api/topics/{topic}/records/produce', { topic }, record, previewed);
   };
   return (
     <ChangeDialog
@@ -129,12 +159,18 @@ export function ProduceDialog({ topic, ...dialog }: DialogProps) {
       wide
       title={t.produceTitle}
       action={t.produce}
+      invalid={schemas.loading}
       run={run}
       preview={summary}
       done={produced}
     >
-      <InputFields part="key" input={key} onChange={setKey} />
-      <InputFields part="value" input={value} onChange={setValue} />
+      {schemas.error && (
+        <Notice tone="warn" title={t.schemasUnknown}>
+          {schemas.error.message}
+        </Notice>
+      )}
+      <InputFields part="key" input={key} onChange={editor('key')} />
+      <InputFields part="value" input={value} onChange={editor('value')} />
       {headers.map(({ id, name, format, data }, index) => (
         <FormRow key={id}>
           <TextField
@@ -185,7 +221,7 @@ export function ResendDialog({ topic, row, ...dialog }: DialogProps & { row: Row
   const [target, setTarget] = useState(topic);
   const [anyway, setAnyway] = useState(false);
   const [partition, setPartition] = useState('');
-  const run = (dryRun: boolean) => {
+  const run = (previewed?: Previewed) => {
     const request = {
       partition: row.partition,
       offset: row.offset,
@@ -193,7 +229,7 @@ export function ResendDialog({ topic, row, ...dialog }: DialogProps & { row: Row
       to_partition: partitionOf(partition),
       include_uncommitted: anyway,
     };
-    return change('/api/topics/{topic}/records/resend', { topic }, request, dryRun);
+    return change('/api/topics/{topic}/records/resend', { topic }, request, previewed);
   };
   return (
     <ChangeDialog

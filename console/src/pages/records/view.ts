@@ -12,6 +12,16 @@ export const LIMITS = ['50', '20', '100', '500'] as const;
 /** The parameters that select one page. Any change of the selection clears them. */
 export const FIRST_PAGE = { older: undefined, newer: undefined };
 
+/** The address parameters that open one record, among those that follow it. */
+export const recordQuery = (partition: number, offset: number) => ({
+  partition,
+  from: offset,
+  record: `${partition}-${offset}`,
+});
+
+/** Reads `@` and milliseconds since 1970. */
+const timeOf = (text = '') => (/^@\d+$/.test(text) ? Number(text.slice(1)) : undefined);
+
 const oneOf = <T extends string>(choices: readonly [T, ...T[]], value?: string) =>
   choices.find((choice) => choice === value) ?? choices[0];
 
@@ -38,17 +48,22 @@ export function useView() {
   const isLive = !!query.live;
   const isNewestFirst = isLive || from === 'latest';
   const record = /^(\d+)-(\d+)$/.exec(query.record ?? '');
+  const [start, end] = isLive ? [] : [timeOf(from), timeOf(query.to)];
+  const period = start !== undefined && end !== undefined ? { start_ms: start, end_ms: end } : undefined;
   /** Which records are shown, whatever the position. */
   const selection = {
     partition: /^\d+$/.test(query.partition ?? '') ? Number(query.partition) : undefined,
     read_committed: query.isolation === 'read_committed',
     search: search.text || search.name ? search : undefined,
+    ...period,
   } satisfies ReadRequest;
   const isBackward = query.older ? true : !query.newer && isNewestFirst;
   return {
     from,
     search,
     selection,
+    /** Whether records are passed over, so that filling a page may take many requests. */
+    isSearch: !!(selection.search || period),
     isLive,
     isNewestFirst,
     isBackward,

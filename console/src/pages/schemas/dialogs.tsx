@@ -25,7 +25,8 @@ export const asLevel = (name: string | null) => LEVELS.find((level) => level ===
 
 /** Registers a new subject, or a new version that starts as a copy of `from`. */
 export function RegisterDialog({ from, onClose }: { from?: Details; onClose: () => void }) {
-  const [subject, setSubject] = useState(from?.subject ?? '');
+  const [typedSubject, setSubject] = useState('');
+  const subject = from?.subject ?? typedSubject.trim();
   const [format, setFormat] = useState<Format>(from?.format ?? 'AVRO');
   const [schema, setSchema] = useState(() => layOut(from?.schema ?? ''));
   const [references, setReferences] = useState<Reference[]>(
@@ -37,8 +38,8 @@ export function RegisterDialog({ from, onClose }: { from?: Details; onClose: () 
       wide
       title={from ? t.newVersion : t.register}
       action={t.register}
-      run={(dryRun) => change('/api/schemas/{subject}/versions', { subject }, body, dryRun)}
-      preview={({ previous_version: previous, is_unchecked }) => (
+      run={(previewed) => change('/api/schemas/{subject}/versions', { subject }, body, previewed)}
+      preview={({ previous_version: previous, existing_version: existing, is_unchecked }) => (
         <>
           <Facts
             items={[
@@ -46,16 +47,23 @@ export function RegisterDialog({ from, onClose }: { from?: Details; onClose: () 
               [t.format, FORMAT_NAMES[format]],
             ]}
           />
-          <Notice tone={previous === null || is_unchecked ? 'info' : 'good'}>
-            {previous === null ? t.newSubject : is_unchecked ? t.unchecked : t.compatibleWith(previous)}
-          </Notice>
+          {existing === null ? (
+            <Notice tone={previous === null || is_unchecked ? 'info' : 'good'}>
+              {previous === null ? t.newSubject : is_unchecked ? t.unchecked : t.compatibleWith(previous)}
+            </Notice>
+          ) : (
+            <Notice tone="warn">{t.exists(existing)}</Notice>
+          )}
         </>
       )}
+      blocked={(result) => result.existing_version !== null}
       done={({ id }) => t.registered(id)}
       onDone={() => navigate(['schemas', subject])}
       onClose={onClose}
     >
-      {!from && <TextField label={t.subject} hint={t.subjectHint} value={subject} onChange={setSubject} required />}
+      {!from && (
+        <TextField label={t.subject} hint={t.subjectHint} value={typedSubject} onChange={setSubject} required />
+      )}
       <Segmented label={t.format} value={format} onChange={setFormat} options={FORMATS} />
       <TextArea
         label={t.schema}
@@ -108,7 +116,7 @@ export function CompatibilityDialog({ details, onClose }: { details: Details; on
     <ChangeDialog
       title={t.changeCompatibility}
       action={t.changeCompatibility}
-      run={(dryRun) => change('/api/schemas/{subject}/compatibility', { subject }, { level }, dryRun)}
+      run={(previewed) => change('/api/schemas/{subject}/compatibility', { subject }, { level }, previewed)}
       preview={({ previous }) => (
         <Facts
           items={[
@@ -143,7 +151,7 @@ export function DeleteDialog(props: { details: Details; version?: number; onClos
       title={title}
       action={title}
       confirmName={isWhole ? subject : undefined}
-      run={(dryRun) => change('/api/schemas/{subject}/delete', { subject }, { version }, dryRun)}
+      run={(previewed) => change('/api/schemas/{subject}/delete', { subject }, { version }, previewed)}
       preview={({ versions }) => (
         <>
           <Facts

@@ -66,7 +66,7 @@ export function DeleteAcl({ acl, onClose }: { acl: Acl; onClose: () => void }) {
     <ChangeDialog
       title={t.deleteAcl}
       action={t.deleteAcl}
-      run={(dryRun) => change('/api/acls/delete', {}, { acls: [acl] }, dryRun)}
+      run={(previewed) => change('/api/acls/delete', {}, { acls: [acl] }, previewed)}
       preview={(result) => <Preview result={result} title={t.toDelete(result.acls.length)} />}
       done={t.aclDeleted}
       onClose={onClose}
@@ -89,7 +89,7 @@ export function AddAcls({
     <ChangeDialog
       title={t.addAcls}
       action={t.addAcls}
-      run={(dryRun) => change('/api/acls/create', {}, { acls }, dryRun)}
+      run={(previewed) => change('/api/acls/create', {}, { acls }, previewed)}
       preview={(result) => <Preview result={result} title={t.toAdd(result.acls.length)} />}
       done={(result) => t.added(result.acls.length)}
       invalid={acls.length === 0}

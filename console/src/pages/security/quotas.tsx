@@ -127,7 +127,7 @@ function SetQuota({ quota, onClose }: { quota?: Quota; onClose: () => void }) {
     <ChangeDialog
       title={quota ? t.editQuota : t.setQuota}
       action={t.setQuota}
-      run={(dryRun) => change('/api/quotas/alter', {}, { entity, values }, dryRun)}
+      run={(previewed) => change('/api/quotas/alter', {}, { entity, values }, previewed)}
       preview={(result) => <Preview entity={entity} result={result} />}
       done={t.quotaSet}
       invalid={edited.length === 0 || keys.some(isInvalid)}
@@ -177,7 +177,7 @@ function RemoveQuota({ quota: { entity, values }, onClose }: { quota: Quota; onC
     <ChangeDialog
       title={t.removeQuota}
       action={t.removeQuota}
-      run={(dryRun) => change('/api/quotas/alter', {}, { entity, values: removed }, dryRun)}
+      run={(previewed) => change('/api/quotas/alter', {}, { entity, values: removed }, previewed)}
       preview={(result) => <Preview entity={entity} result={result} />}
       done={t.quotaRemoved}
       onClose={onClose}

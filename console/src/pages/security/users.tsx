@@ -53,7 +53,7 @@ function SetPassword({ user, status, onClose }: { user?: User; status: Status; o
     <ChangeDialog
       title={title}
       action={title}
-      run={(dryRun) => change('/api/scram-users/set', {}, body, dryRun)}
+      run={(previewed) => change('/api/scram-users/set', {}, body, previewed)}
       preview={({ created, replaced, kept, ends_own_session }) => (
         <>
           {ends_own_session && <Notice tone="warn">{t.ownPassword}</Notice>}
@@ -120,7 +120,7 @@ function DeleteUser({ name, onClose }: { name: string; onClose: () => void }) {
     <ChangeDialog
       title={t.deleteUser}
       action={t.deleteUser}
-      run={(dryRun) => change('/api/scram-users/delete', {}, { name }, dryRun)}
+      run={(previewed) => change('/api/scram-users/delete', {}, { name }, previewed)}
       preview={({ replaced, ends_own_session }) => (
         <>
           {ends_own_session && (

@@ -1,6 +1,6 @@
 // The dialog that creates a topic.
 import { useState } from 'preact/hooks';
-import { change } from '../../api';
+import { change, type Previewed } from '../../api';
 import { common, navigate } from '../../lib';
 import { ChangeDialog, type Fact, Facts, FormRow, TextArea, TextField } from '../../ui';
 import { toValue } from '../configs/units';
@@ -34,13 +34,13 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
   const [fields, setFields] = useState<Record<string, string>>({});
   const [lines, setLines] = useState('');
   const topic = name.trim();
-  const run = (dryRun: boolean) => {
+  const run = (previewed?: Previewed) => {
     const body = {
       partitions: optional(partitions),
       replication_factor: optional(replicas),
       configs: collect(fields, lines),
     };
-    return change('/api/topics/{topic}/create', { topic }, body, dryRun);
+    return change('/api/topics/{topic}/create', { topic }, body, previewed);
   };
   const configFacts = (effective: Record<string, string | undefined>): Fact[] => {
     const own = collect(fields, lines);

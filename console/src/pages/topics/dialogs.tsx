@@ -1,7 +1,7 @@
 // The dialogs that add partitions, delete records and delete a topic.
 import { useRef, useState } from 'preact/hooks';
-import { change, type PostResponse } from '../../api';
-import { formatBytes, formatCount, navigate, timeZone } from '../../lib';
+import { change, type PostResponse, type Previewed } from '../../api';
+import { formatBytes, formatCount, navigate, timeZone, ungrouped } from '../../lib';
 import { ChangeDialog, Facts, Notice, Segmented, Table, TextField } from '../../ui';
 import { t } from './text';
 
@@ -16,7 +16,9 @@ export function AddPartitionsDialog({ topic, partitions, onClose }: DialogProps 
     <ChangeDialog
       title={t.addPartitions}
       action={t.addPartitions}
-      run={(dryRun) => change('/api/topics/{topic}/add-partitions', { topic }, { partitions: Number(total) }, dryRun)}
+      run={(previewed) =>
+        change('/api/topics/{topic}/add-partitions', { topic }, { partitions: Number(total) }, previewed)
+      }
       preview={(result) => (
         <>
           <Facts
@@ -84,18 +86,18 @@ export function DeleteRecordsDialog(
   const [bound, setBound] = useState<Bound>('all');
   const [time, setTime] = useState('');
   const [offset, setOffset] = useState('');
-  const previewed = useRef<Record<string, string>>({});
-  const run = async (dryRun: boolean) => {
+  const offsets = useRef<Record<string, string>>({});
+  const run = async (previewed?: Previewed) => {
     const bounds = {
       all: { all: true },
       time: { before_ms: Date.parse(timeZone() === 'UTC' ? `${time}Z` : time) },
-      offset: { before_offset: offset },
+      offset: { before_offset: ungrouped(offset) },
     };
     const body = { partition: partition === '' ? undefined : Number(partition), ...bounds[bound] };
     const path = '/api/topics/{topic}/delete-records';
-    if (!dryRun) return change(path, { topic }, { ...body, previewed_offsets: previewed.current }, false);
-    const preview = await change(path, { topic }, body, true);
-    previewed.current = Object.fromEntries(preview.partitions.map((row) => [row.partition, `${row.new_start_offset}`]));
+    if (previewed) return change(path, { topic }, { ...body, previewed_offsets: offsets.current }, previewed);
+    const preview = await change(path, { topic }, body);
+    offsets.current = Object.fromEntries(preview.partitions.map((row) => [row.partition, `${row.new_start_offset}`]));
     return preview;
   };
   const options = (['all', 'time', 'offset'] as const).map((value) => ({ value, label: t.bounds[value] }));
@@ -138,7 +140,7 @@ export function DeleteTopicDialog({ topic, onClose }: DialogProps) {
       action={t.deleteTopic}
       danger
       confirmName={topic}
-      run={(dryRun) => change('/api/topics/{topic}/delete', { topic }, {}, dryRun)}
+      run={(previewed) => change('/api/topics/{topic}/delete', { topic }, {}, previewed)}
       preview={(result) => (
         <>
           <Notice tone="warn">

@@ -47,7 +47,7 @@ pub struct GroupOffsets {
     pub share_lags: Option<Offsets>,
     /// A share group's partitions that have no start offset, because nothing has been fetched from them yet.
     pub unread: BTreeSet<TopicPartition>,
-    /// The log start offsets of assigned partitions that have no committed offset, after [`GroupOffsets::add_uncommitted`].
+    /// The log start offsets of the group's partitions that have no committed offset, after [`GroupOffsets::add_uncommitted`].
     pub uncommitted: Offsets,
     /// The partitions whose offsets could not be read.
     pub errors: Vec<(TopicPartition, Error)>,
@@ -67,18 +67,29 @@ impl GroupOffsets {
         self.offsets.keys().chain(self.uncommitted.keys())
     }
 
-    /// Returns the group's assigned partitions that have no committed offset.
-    pub fn without_offset<'a>(
-        &'a self,
-        group: &'a GroupDescription,
-    ) -> impl Iterator<Item = &'a TopicPartition> {
-        group.committing_partitions().filter(|at| !self.offsets.contains_key(*at))
+    /// Returns the group's partitions that have no committed offset. If `group` has members, those are among the assigned ones.
+    /// Otherwise they are the other partitions of the topics in which it has offsets.
+    pub fn without_offset(
+        &self,
+        group: Option<&GroupDescription>,
+        topics: &TopicIndex,
+    ) -> BTreeSet<TopicPartition> {
+        let mut all: BTreeSet<TopicPartition> = match group.filter(|group| !group.members.is_empty()) {
+            Some(group) => group.committing_partitions().cloned().collect(),
+            None if self.share_lags.is_some() => BTreeSet::new(),
+            None => {
+                let names: BTreeSet<&str> = self.offsets.keys().map(|at| &*at.topic).collect();
+                names.into_iter().filter_map(|name| topics.partitions(name)).flatten().collect()
+            }
+        };
+        all.retain(|at| !self.offsets.contains_key(at));
+        all
     }
 
-    /// Counts all records of those partitions as lag, given the log start offsets.
-    pub fn add_uncommitted(&mut self, group: &GroupDescription, starts: &Offsets) {
+    /// Counts all records of such partitions as lag, given the log start offsets.
+    pub fn add_uncommitted(&mut self, partitions: BTreeSet<TopicPartition>, starts: &Offsets) {
         self.uncommitted =
-            self.without_offset(group).filter_map(|at| Some((at.clone(), *starts.get(at)?))).collect();
+            partitions.into_iter().filter_map(|at| starts.get(&at).map(|start| (at, *start))).collect();
     }
 
     fn add(&mut self, at: TopicPartition, result: Result<()>, offset: i64, leader_epoch: i32, lag: i64) {

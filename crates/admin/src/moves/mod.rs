@@ -316,6 +316,14 @@ pub async fn undrain(
     drain::undo(cluster, ids, observer).await
 }
 
+/// Returns the lowest limit on replication that a running broker has, in bytes per second.
+///
+/// # Errors
+/// If a request fails.
+pub async fn throttle_rate(cluster: &Cluster) -> Result<Option<i64>, String> {
+    throttle::lowest_rate(cluster).await
+}
+
 /// Returns whether a rebalance or a drain has left its throttles in place. It reads the configuration of every broker and topic.
 ///
 /// # Errors

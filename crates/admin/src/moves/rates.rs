@@ -20,6 +20,13 @@ pub(super) fn are_replaced(values: &Values) -> bool {
     values.keys().any(|key| key.starts_with(SAVED))
 }
 
+/// Returns the rate that limits a broker's replication: that of a run, or else an operator's.
+pub(super) fn current(values: &Values) -> Option<i64> {
+    let of_run = || values.keys().find_map(|name| name.strip_prefix(SAVED)?.split('.').next());
+    let rates = KEYS[..2].iter().filter_map(|key| values.get(*key)?.as_deref());
+    rates.chain(of_run()).find_map(|rate| rate.trim().parse().ok())
+}
+
 /// Returns a broker's values with the earlier rates. A rate that an operator has set during the run stays.
 pub(super) fn restored(values: &Values) -> Values {
     let mut restored = values.clone();

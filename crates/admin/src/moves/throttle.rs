@@ -121,6 +121,11 @@ async fn throttled_topics(cluster: &Cluster) -> Result<BTreeMap<String, Values>,
     Ok(topics)
 }
 
+/// Returns the lowest rate among the running brokers.
+pub(super) async fn lowest_rate(cluster: &Cluster) -> Result<Option<i64>, String> {
+    Ok(readable_rates(cluster).await?.values().filter_map(rates::current).min())
+}
+
 /// Returns whether a run's throttles are in place.
 pub(super) async fn is_set(cluster: &Cluster) -> Result<bool, String> {
     Ok(readable_rates(cluster).await?.values().any(rates::are_replaced)

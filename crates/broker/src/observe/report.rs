@@ -66,8 +66,8 @@ impl Services {
         }
     }
 
-    /// Returns the node's version, health, disks and current traffic.
-    pub(crate) fn status_report(&self) -> NodeReport {
+    /// Returns the node's version, health, disks and current traffic, and the repairs of topics for which `is_visible` is true.
+    pub(crate) fn status_report(&self, is_visible: impl Fn(&str) -> bool) -> NodeReport {
         let (status, mut report) = (self.status(), NodeReport::default());
         let roles = [("broker", status.is_broker), ("controller", status.is_controller)];
         let first = |notices: Vec<String>| notices.into_iter().take(MAX_NOTICES).collect();
@@ -80,7 +80,7 @@ impl Services {
         let stopped = self.quotas.storage_notice().into_iter().collect();
         report.other_notices = first(
             [
-                self.replicas.brokers().alarms.notices(),
+                self.replicas.brokers().alarms.notices_of(|kind| kind != Alarm::DamagedLog),
                 self.cleaners.warnings(),
                 self.replicas.wait_notices(),
                 stopped,
@@ -97,6 +97,9 @@ impl Services {
         report.offline_dirs = names(self.offline_dirs());
         report.stalled_dirs = names(self.stalled_dirs());
         report.scrub = status.is_broker.then(|| crate::repair::scrub_report(&self.replicas));
+        report.damaged = crate::repair::damaged_replicas(&self.replicas, &is_visible);
+        report.repairs = self.replicas.brokers().repairs.history.lock().iter().cloned().collect();
+        report.repairs.retain(|repair| is_visible(&repair.topic));
         report
     }
 

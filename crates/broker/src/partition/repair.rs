@@ -1,6 +1,6 @@
 //! The checks and the repair steps of a partition, which run in its directory's queue. [`crate::repair`] schedules them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use ottla_metrics::Count;
 use ottla_protocol::ErrorCode;
 use ottla_replica::{FetchRead, RepairStep, Repairing, Replica};
 use ottla_replication::follower::Fetch;
-use ottla_status::report::{ReplicaCheck, ReplicaHole};
+use ottla_status::report::{EndedRepair, ReplicaCheck, ReplicaHole};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
@@ -63,6 +63,8 @@ pub(crate) struct Repairs {
     new: Mutex<VecDeque<Arc<Partition>>>,
     has_new: Notify,
     pub(crate) running: Mutex<BTreeMap<(Uuid, i32), RepairProgress>>,
+    /// The last repairs that have ended.
+    pub(crate) history: Mutex<BTreeSet<EndedRepair>>,
     /// The segments and logs in which damage was found.
     pub(crate) found: Count,
     pub(crate) repaired: Count,

@@ -4,6 +4,7 @@
 //! replica then gets a task that carries out the steps of [`ottla_replica::Repairing`].
 
 mod fetch;
+mod history;
 mod report;
 mod scrub;
 mod suspects;
@@ -12,12 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_replica::{RepairStep, Repairing};
+use ottla_status::report::EndedRepair;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 pub(crate) use fetch::REPAIR_REPLICA_ID;
-pub(crate) use report::{accept_loss, check_replica, report_metrics, scrub_report};
+pub(crate) use report::{accept_loss, check_replica, damaged_replicas, report_metrics, scrub_report};
 
 use crate::alarms::Alarm;
 use crate::controller::ControllerHost;
@@ -62,6 +64,9 @@ impl Repairer {
     async fn run(self: Arc<Self>) {
         let active = Arc::new(Semaphore::new(MAX_ACTIVE));
         let mut tasks = tokio::task::JoinSet::new();
+        for dir in 0..self.replicas.dirs().len() {
+            tasks.spawn(history::load(self.replicas.clone(), dir));
+        }
         loop {
             tokio::select! {
                 partition = self.replicas.brokers().repairs.next() => {
@@ -117,9 +122,11 @@ impl Repairer {
         if partition.metrics().is_none() {
             return;
         }
-        repairs.repaired.add(1);
+        let has_lost_records = repair.has_lost_records();
+        repairs.repaired.add(u64::from(!has_lost_records));
         info!(
-            "repaired {partition:?} in {} ms, with {} bytes from other replicas",
+            "{} {partition:?} in {} ms, with {} bytes from other replicas",
+            if has_lost_records { "gave up records of" } else { "repaired" },
             began.elapsed().as_millis(),
             repair.fetched_bytes()
         );
@@ -131,6 +138,10 @@ impl Repairer {
         }
         self.controller.report_directory(&self.replicas.image(), id);
         (self.on_whole)(&partition);
+        let (node, topic) = (brokers.node_id(), partition.topic().to_owned());
+        let ended =
+            EndedRepair { time_ms: wall_ms(), node, topic, partition: partition.index(), has_lost_records };
+        history::record(&self.replicas, partition.dir(), ended).await;
     }
 
     /// Runs steps until one needs a pause. Fails if the node stops.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_status::report::{AcceptedLoss, CheckRequest, ReplicaCheck, ScrubReport};
+use ottla_status::report::{AcceptedLoss, CheckRequest, DamagedReplica, ReplicaCheck, ScrubReport};
 use ottla_status::{Family, MetricSink, counter, gauge};
 use tracing::warn;
 
@@ -24,12 +24,34 @@ pub(crate) fn scrub_report(replicas: &ReplicaManager) -> ScrubReport {
     report
 }
 
+/// Returns the first damaged replicas of the topics for which `is_visible` is true.
+pub(crate) fn damaged_replicas(
+    replicas: &ReplicaManager,
+    is_visible: impl Fn(&str) -> bool,
+) -> Vec<DamagedReplica> {
+    const MAX_LISTED: usize = 1_000;
+    let running: Vec<_> =
+        replicas.brokers().repairs.running.lock().iter().map(|(id, it)| (*id, it.stuck.clone())).collect();
+    let described = running.into_iter().filter_map(|((topic_id, index), stuck)| {
+        let partition = replicas.partitions().by_id(topic_id, index).filter(|it| is_visible(it.topic()))?;
+        Some(DamagedReplica {
+            node: replicas.brokers().node_id(),
+            topic: partition.topic().to_owned(),
+            partition: index,
+            stuck_offset: stuck.as_ref().map(|stuck| stuck.offset),
+            awaited_brokers: stuck.map(|stuck| stuck.unavailable).unwrap_or_default(),
+        })
+    });
+    described.take(MAX_LISTED).collect()
+}
+
 pub(crate) fn report_metrics(replicas: &ReplicaManager, sink: &mut MetricSink<'_>) {
     const DAMAGED: Family =
         gauge("ottla_damaged_replicas", "Replicas that are damaged, and wait for their repair.");
     const FOUND: Family =
         counter("ottla_damage_found_total", "Times that a replica's segment or index was found damaged.");
-    const REPAIRS: Family = counter("ottla_repairs_total", "Repairs that have ended with a whole replica.");
+    const REPAIRS: Family =
+        counter("ottla_repairs_total", "Repairs that have restored every record of a replica.");
     const FETCHED: Family =
         counter("ottla_repair_fetched_bytes_total", "Bytes that repairs have fetched from other replicas.");
     const CHECKED: Family =

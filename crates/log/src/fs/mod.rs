@@ -169,7 +169,10 @@ pub trait DiskFile: Send + Sync + Debug {
 }
 
 /// Reads a whole file. Returns `None` if it does not exist.
-pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+///
+/// # Errors
+/// The disk failed.
+pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
@@ -203,7 +206,10 @@ pub(crate) fn sync_ancestors(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 }
 
 /// Atomically and durably replaces a file: writes `<name>.tmp`, syncs it, renames it and syncs the directory.
-pub(crate) fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+///
+/// # Errors
+/// The disk failed or is full.
+pub fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_file_unsynced_name(disk, path, bytes)?;
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }

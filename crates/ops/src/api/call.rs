@@ -1,12 +1,15 @@
 //! The context that every API handler receives, and the response to a change.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use hyper::StatusCode;
 use ottla_client::Cluster;
 use serde::Serialize;
 
 use super::{ApiError, Command};
 use crate::auth::ConsoleUser;
+use crate::health::Node;
 use crate::query::Target;
 use crate::route::Shared;
 use crate::schemas::UserRegistry;
@@ -23,6 +26,8 @@ pub(crate) struct Call {
     pub(crate) dry_run: bool,
     /// The reason why this client may not change the cluster through the port, if there is one.
     pub(crate) change_denied: Option<&'static str>,
+    /// The result of [`Call::pinned`].
+    pub(crate) state: Option<String>,
 }
 
 /// The result of a change, or its preview.
@@ -33,6 +38,8 @@ pub(crate) struct Change<T> {
     command: String,
     /// Whether this is only a preview.
     dry_run: bool,
+    /// Identifies what the change was planned on. Pass that of a preview as `if_state`. Null if the request alone decides the effect.
+    state: Option<String>,
     #[serde(flatten)]
     details: T,
 }
@@ -78,8 +85,27 @@ impl Call {
         })
     }
 
+    /// Returns this node's status. Its warnings can name any topic, so they need the same permission as in its report.
+    pub(crate) async fn node(&self) -> Node {
+        self.caller.visible_status(self.shared.node.status()).await.into()
+    }
+
+    /// Ties a change to the part of the cluster's state that its preview shows. Call it before anything is changed.
+    ///
+    /// Fails if the request has `if_state` from a preview, and that state is no longer the same.
+    pub(crate) fn pinned(self, state: impl Hash) -> Result<Call, ApiError> {
+        let mut hasher = DefaultHasher::new();
+        state.hash(&mut hasher);
+        let state = format!("{:016x}", hasher.finish());
+        if self.target.text("if_state").is_some_and(|previewed| previewed != state) {
+            let why = "nothing was changed, because what the preview showed has been changed or created again since: preview again";
+            return Err(ApiError::new(StatusCode::PRECONDITION_FAILED, why));
+        }
+        Ok(Call { state: Some(state), ..self })
+    }
+
     /// Builds the response to a change.
     pub(crate) fn change<T>(&self, command: impl ToString, details: T) -> Change<T> {
-        Change { command: command.to_string(), dry_run: self.dry_run, details }
+        Change { command: command.to_string(), dry_run: self.dry_run, state: self.state.clone(), details }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use hyper::StatusCode;
 use ottla_base::sort::{CollectBTree, StableSort};
 use serde::{Deserialize, Serialize};
 
@@ -35,13 +36,26 @@ struct ClientPath {
 }
 
 async fn get_clients(call: Call, query: ClientQuery) -> Result<Clients, ApiError> {
-    let visible_topics = call.caller.visible_topics().await?;
+    let visible_topics = authorize(&call).await?;
     Ok(list(&*call.shared.node, visible_topics.as_ref(), &query))
 }
 
 async fn get_client(call: Call, path: ClientPath) -> Result<ClientPage, ApiError> {
-    let visible_topics = call.caller.visible_topics().await?;
+    let visible_topics = authorize(&call).await?;
     one(&*call.shared.node, visible_topics.as_ref(), &path.client)
+}
+
+/// Fails unless the caller may see other clients. Returns the topics that the caller may describe, if there are ACLs.
+async fn authorize(call: &Call) -> Result<Option<HashSet<String>>, ApiError> {
+    if call.caller.user.is_none() && call.shared.node.authorizer().is_none() {
+        return Ok(None);
+    }
+    let visibility = call.caller.visibility().await?;
+    let why = "you may not see other clients: that needs DescribeConfigs on the cluster";
+    visibility
+        .clients
+        .then_some(Some(visibility.topics))
+        .ok_or_else(|| ApiError::new(StatusCode::FORBIDDEN, why))
 }
 
 /// The metric that has one sample per client, with the client's attributes as labels.

@@ -1,6 +1,7 @@
 //! The configuration of topics and nodes.
 
 mod alter;
+mod keys;
 
 use ottla_admin::{Admin, ConfigResourceType};
 use ottla_client::Cluster;

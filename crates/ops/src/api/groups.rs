@@ -8,6 +8,7 @@ mod list;
 mod problems;
 mod progress;
 mod reset;
+mod stuck;
 
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use ottla_protocol::ErrorCode;
 use serde::Deserialize;
 
 use super::{ApiError, Route};
+pub(super) use stuck::confirm_stuck;
 
 /// The state of a group without members.
 const EMPTY: &str = "Empty";

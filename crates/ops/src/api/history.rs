@@ -1,18 +1,18 @@
 //! Throughput, latency, lag and disk usage over the last hour, and the current rates of topics.
 //!
-//! Each broker keeps its own hour ([`crate::node_report`]). Lag is sampled by this node while the console is in use.
+//! Each broker keeps its own hour ([`reports`]). Lag is sampled by this node while the console is in use.
 
 mod merge;
 
 use std::collections::{BTreeMap, HashMap};
 
 use ottla_client::Cluster;
+use ottla_client::overview::reports;
 use ottla_records::clock::now_ms;
-use ottla_status::report::{HistoryReport, TopicsReport};
+use ottla_status::report::{HistoryReport, MissingNode, MissingReason, TopicsReport};
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, Call, Route};
-use crate::node_report::{self, MissingNode, MissingReason};
 use crate::offset_metrics::LagPoint;
 pub(super) use merge::NodeHistories;
 use merge::{STEP_MS, TrafficHistory};
@@ -110,7 +110,7 @@ async fn cluster_history(call: Call, parameters: HistoryParameters) -> Result<Cl
         sampler.recent().await;
         sampler.with_history(|history| history.of_cluster())
     };
-    let (reports, lag) = tokio::join!(node_report::fetch_each::<HistoryReport>(&cluster, wanted), lag);
+    let (reports, lag) = tokio::join!(reports::fetch_each::<HistoryReport>(&cluster, wanted), lag);
     let (mut histories, now_ms) = (call.caller.overview_cache.histories.lock().await, now_ms());
     let missing = histories.update(&brokers, reports, now_ms);
     let traffic = histories.merge(parameters.node, now_ms);
@@ -177,9 +177,12 @@ impl TopicRates {
 
 /// Fetches the rates of the topics that the caller may describe.
 pub(super) async fn topic_rates(call: &Call, cluster: &Cluster) -> TopicRates {
-    let mut rates =
-        TopicRates::from_reports(node_report::fetch_all::<TopicsReport>(cluster).await.into_values());
-    if rates.missing.iter().any(|missing| missing.reason != MissingReason::Unreachable) {
+    let mut rates = TopicRates::from_reports(reports::fetch_all::<TopicsReport>(cluster).await.into_values());
+    if rates
+        .missing
+        .iter()
+        .any(|missing| matches!(missing.reason, MissingReason::Denied | MissingReason::Unsupported))
+    {
         rates.from_offsets = call.caller.lag_sampler.latest().map(|it| it.record_rates()).unwrap_or_default();
     }
     rates

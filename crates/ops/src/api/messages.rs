@@ -17,6 +17,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::{ApiError, Route};
+pub(super) use read::has_record_from;
 
 /// Longer than a read's own limits, so that a slow broker is reported in the result.
 const TIMEOUT: Duration = Duration::from_secs(25);

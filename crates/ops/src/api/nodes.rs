@@ -55,7 +55,8 @@ pub(super) fn routes() -> Vec<Route> {
             "/api/reassignments",
             "the partitions that are moving, and this node's last rebalance or drain",
             reassignments::get,
-        ),
+        )
+        .timeout(Duration::from_secs(15)),
         Route::query("/api/reassignments/plan", "plans a rebalance or a drain", plans::create)
             .timeout(PLANNING_TIMEOUT),
         Route::change(

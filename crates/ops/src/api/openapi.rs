@@ -86,6 +86,13 @@ fn parameters(route: &Route, requests: &mut SchemaGenerator) -> Vec<Value> {
             "required": false,
             "schema": {"type": "boolean"},
         }));
+        all.push(json!({
+            "name": "if_state",
+            "in": "query",
+            "description": "The `state` of a preview. If it no longer holds, nothing is changed, and the status is 412.",
+            "required": false,
+            "schema": {"type": "string"},
+        }));
     }
     all
 }

@@ -1,35 +1,25 @@
 //! The summaries of cluster health: `/api/overview`, and the diagnosis in `/api/problems`.
 
 mod diagnosis;
-mod facts;
-mod problems;
-#[cfg(test)]
-mod tests;
-mod tier;
-mod tolerance;
+mod groups;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ottla_client::overview::{self, PartitionHealth, Survey};
+use ottla_client::overview::{self, MinIsrCache, PartitionHealth, Survey};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::ApiError;
-use crate::auth::ConsoleUser;
-use crate::cluster_client::ClusterClient;
+use super::{ApiError, Call, Empty, Route};
 use crate::health::Node;
-use crate::route::Shared;
-pub(super) use facts::fetch_min_isr;
 
-pub(super) fn routes() -> Vec<super::Route> {
-    use super::{Call, Route};
+pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get(
             "/api/overview",
             "cluster health, brokers, quorum and unhealthy partitions; this node's traffic",
-            |call: Call, _: super::Empty| async move { Ok(get(&call.shared, &call.caller).await) },
+            get,
         ),
         Route::get(
             "/api/problems",
@@ -42,12 +32,12 @@ pub(super) fn routes() -> Vec<super::Route> {
 /// The data that a user's overview keeps between requests.
 #[derive(Default)]
 pub(crate) struct OverviewCache {
-    min_isr: tokio::sync::Mutex<facts::MinIsrCache>,
+    min_isr: MinIsrCache,
     pub(super) histories: tokio::sync::Mutex<super::history::NodeHistories>,
 }
 
-/// The time limit for querying the cluster. It is short because the view refreshes periodically.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+/// The time limit for querying the cluster. It is shorter than that of the routes.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(9);
 /// The maximum number of unhealthy partitions listed.
 const MAX_LISTED_PARTITIONS: usize = 100;
 
@@ -134,9 +124,9 @@ struct UnhealthyPartition {
 
 /// Builds the overview. An unreachable cluster is reported in the `error` field rather than as a failure,
 /// because the console must work during an outage.
-pub(super) async fn get(shared: &Shared, caller: &ConsoleUser) -> Overview {
+async fn get(call: Call, _: Empty) -> Result<Overview, ApiError> {
     let mut sums = vec![0.0; TRAFFIC.len()];
-    shared.node.measure(&mut |sample| {
+    call.shared.node.measure(&mut |sample| {
         if let Some(at) = TRAFFIC.iter().position(|(_, name)| *name == sample.name)
             && !is_counted_elsewhere(&sample)
         {
@@ -144,11 +134,12 @@ pub(super) async fn get(shared: &Shared, caller: &ConsoleUser) -> Overview {
         }
     });
     let traffic = TRAFFIC.iter().zip(sums).map(|((name, _), sum)| (*name, sum as u64)).collect();
-    let (cluster, error) = match query_cluster(shared, &caller.client_handle).await {
-        Ok((view, controller)) => (Some(ClusterView::of(&view, controller)), None),
+    let (survey, node) = tokio::join!(survey(&call), call.node());
+    let (cluster, error) = match survey {
+        Ok(survey) => (Some(ClusterView::of(&survey, !call.shared.node.status().is_broker)), None),
         Err(api_error) => (None, Some(api_error.why)),
     };
-    Overview { user: caller.user.clone(), node: shared.node.status().into(), traffic, cluster, error }
+    Ok(Overview { user: call.caller.user.clone(), node, traffic, cluster, error })
 }
 
 /// Returns whether other samples of the family count the same events: the broker's total repeats its topics,
@@ -160,31 +151,30 @@ fn is_counted_elsewhere(sample: &crate::MetricSample<'_>) -> bool {
 
 /// Queries the cluster. A request to a quorum that has just been lost blocks later requests on its
 /// connection, so the client is discarded after an incomplete result.
-async fn query_cluster(shared: &Shared, client_handle: &ClusterClient) -> Result<(Survey, bool), ApiError> {
-    let is_led = shared.node.status().leader.is_some();
-    let cluster = client_handle.cluster().await?;
-    let view = timeout(QUERY_TIMEOUT, Survey::fetch_with(&cluster, is_led)).await;
-    // A user who may not describe the quorum gets neither a quorum nor an error.
-    let is_whole = |view: &Survey| view.quorum.is_some() == is_led || view.no_quorum.is_none();
-    if !matches!(&view, Ok(Ok(view)) if is_whole(view)) {
-        client_handle.forget().await;
+async fn survey(call: &Call) -> Result<Survey, ApiError> {
+    let survey = timeout(QUERY_TIMEOUT, async {
+        let (cluster, own) = (call.cluster().await?, call.shared.node.status());
+        Ok(Survey::fetch_on(&cluster, Some(&own), &call.caller.overview_cache.min_isr).await?)
+    });
+    let late = |_| Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster"));
+    let survey = survey.await.unwrap_or_else(late);
+    if !survey.as_ref().is_ok_and(|survey| survey.no_quorum.is_none()) {
+        call.caller.client_handle.forget().await;
     }
-    let late = || ApiError::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster");
-    Ok((view.map_err(|_| late())??, cluster.of_controllers()))
+    survey
 }
 
 impl ClusterView {
     fn of(view: &Survey, of_controllers: bool) -> ClusterView {
         let of_brokers = |count: usize| (!of_controllers).then_some(count);
-        let troubles =
-            view.troubles.iter().take(MAX_LISTED_PARTITIONS).map(|((topic, partition), trouble)| {
-                let trouble = match trouble {
-                    PartitionHealth::Offline => "offline",
-                    PartitionHealth::UnderMinIsr => "under_min_isr",
-                    PartitionHealth::UnderReplicated => "under_replicated",
-                };
-                UnhealthyPartition { topic: topic.clone(), partition: *partition, trouble }
-            });
+        let troubles = view.troubles().take(MAX_LISTED_PARTITIONS).map(|(topic, partition, trouble)| {
+            let trouble = match trouble {
+                PartitionHealth::Offline => "offline",
+                PartitionHealth::UnderMinIsr => "under_min_isr",
+                PartitionHealth::UnderReplicated => "under_replicated",
+            };
+            UnhealthyPartition { topic: topic.to_owned(), partition, trouble }
+        });
         ClusterView {
             id: view.cluster_id.clone(),
             health: (!of_controllers).then(|| view.health().as_str()),
@@ -231,5 +221,17 @@ impl Quorum {
             survives,
             members: members.collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn controller_reports_no_partition_health() {
+        assert_eq!(ClusterView::of(&Survey::default(), false).health, Some("healthy"));
+        let cluster_view = ClusterView::of(&Survey::default(), true);
+        assert_eq!((cluster_view.health, cluster_view.partitions), (None, None));
     }
 }

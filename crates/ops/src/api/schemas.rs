@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_admin::registry::{RegistryClient, RegistryError};
 use ottla_client::TaskSet;
+use ottla_schemas::Schema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
@@ -179,6 +180,8 @@ struct SubjectDetails {
     format: SchemaFormat,
     schema: String,
     references: Vec<SchemaReference>,
+    /// The messages of a Protobuf schema. Records have the first unless they name another.
+    messages: Vec<String>,
     /// The subject's compatibility level, or else the registry's. Null if the registry does not report one.
     compatibility: Option<String>,
     /// The reason why the console cannot decode or encode records with this schema.
@@ -199,7 +202,10 @@ async fn one(call: Call, params: SubjectVersionParams) -> Result<SubjectDetails,
         compatibility(client, &subject)
     );
     let (versions, found) = (versions?, found?);
-    let problem = registry.problem(found.source.clone(), &subject).await;
+    let compiled = registry
+        .compiled(found.source.clone(), &subject)
+        .await
+        .unwrap_or_else(|error| Err(error.to_string()));
     let (topic, role) = access.existing_topic(&subject).unzip();
     Ok(SubjectDetails {
         may_change: access.may_change(&subject),
@@ -213,7 +219,8 @@ async fn one(call: Call, params: SubjectVersionParams) -> Result<SubjectDetails,
         schema: found.source.schema,
         references: found.source.references.into_iter().map(Into::into).collect(),
         compatibility: compatibility.ok().flatten(),
-        problem: problem.unwrap_or_else(|error| Some(error.to_string())),
+        messages: compiled.as_ref().map(Schema::messages).unwrap_or_default(),
+        problem: compiled.err(),
     })
 }
 

@@ -54,7 +54,7 @@ async fn description(_: Call, _: Empty) -> Result<HttpResponse, ApiError> {
     Ok(with(StatusCode::OK, JSON, include_str!("../../openapi.json")))
 }
 
-/// The caller's session. It needs no request to the cluster.
+/// The caller's session. It does not fail if the cluster is unavailable.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Session {
@@ -77,7 +77,7 @@ struct Session {
 async fn session(call: Call, _: Empty) -> Result<Session, ApiError> {
     Ok(Session {
         user: call.caller.user.clone(),
-        node: call.shared.node.status().into(),
+        node: call.node().await,
         version: env!("CARGO_PKG_VERSION"),
         can_change: call.change_denied.is_none(),
         reason: call.change_denied,
@@ -87,7 +87,7 @@ async fn session(call: Call, _: Empty) -> Result<Session, ApiError> {
 }
 
 async fn node(call: Call, _: Empty) -> Result<Node, ApiError> {
-    Ok(call.shared.node.status().into())
+    Ok(call.node().await)
 }
 
 async fn watch(call: Call, _: Empty) -> Result<HttpResponse, ApiError> {

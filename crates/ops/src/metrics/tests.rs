@@ -50,7 +50,7 @@ impl LocalNode for Stub {
 }
 
 const ALL: Scrape<'_> =
-    Scrape { format: Format::Text, scope: MetricScope::All, offsets: None, visible_topics: None };
+    Scrape { format: Format::Text, scope: MetricScope::All, offsets: None, visibility: None };
 
 fn text(node: &Stub, scrape: Scrape<'_>) -> String {
     let page = capture(node, scrape, &mut Derived::default());
@@ -117,8 +117,15 @@ fn offset_metrics_are_not_duplicated() {
     assert!(all.contains("current_offset{topic=\"t\",partition=\"1\"} 2\n"), "{all}");
     assert!(text(&node, ALL).contains("partition=\"1\"} 1\n"));
     assert_eq!(text(&node, Scrape { scope: MetricScope::Node, ..with_offsets }), "");
-    let others = HashSet::from(["u".to_owned()]);
-    assert_eq!(text(&node, Scrape { visible_topics: Some(&others), ..ALL }), "", "a hidden topic");
+    let others = ["u".to_owned()].into();
+    assert_eq!(
+        text(
+            &node,
+            Scrape { visibility: Some(&Visibility { topics: others, ..Visibility::default() }), ..ALL }
+        ),
+        "",
+        "a hidden topic"
+    );
 }
 
 #[test]

@@ -134,8 +134,13 @@ async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex, purpose: 
         .collect();
     let (positions, members) =
         tokio::join!(positions(admin, node, &groups, known), members(admin, node, &groups));
-    for (id, positions) in positions {
-        groups.entry(id).and_modify(|group| group.positions = Some(positions));
+    for (id, mut positions, skipped) in positions {
+        let Some(group) = groups.get_mut(&id) else { continue };
+        // The metrics leave these out, because they would keep the lag alert of a stopped group firing.
+        if purpose == Purpose::Console && group.members == Some(0) {
+            positions.extend(skipped.into_iter().map(|at| (at, Some(Position::Uncommitted))));
+        }
+        group.positions = Some(positions);
     }
     for described in members {
         if let Some(group) = groups.get_mut(&described.id) {
@@ -158,13 +163,13 @@ fn ids(groups: &Groups, is_wanted: impl Fn(&GroupReport) -> bool) -> Option<Vec<
     Some(wanted.map(|(id, _)| id.clone()).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
 }
 
-/// Fetches the groups' positions. Groups that fail are omitted.
+/// Fetches the groups' positions, and the other partitions of their topics. Groups that fail are omitted.
 async fn positions(
     admin: &Admin,
     node: i32,
     groups: &Groups,
     known: &TopicIndex,
-) -> Vec<(String, BTreeMap<TopicPartition, Option<Position>>)> {
+) -> Vec<(String, BTreeMap<TopicPartition, Option<Position>>, BTreeSet<TopicPartition>)> {
     let mut found = Vec::new();
     for group_type in [GroupType::Classic, GroupType::Share] {
         let is_share = group_type == GroupType::Share;
@@ -182,7 +187,7 @@ async fn positions(
             let failed = group.errors.iter().map(|(at, _)| at).filter(|_| is_share);
             let unknown = group.unread.iter().chain(failed).map(|at| (at.clone(), None));
             let positions = group.offsets.iter().map(|(at, offset)| (at.clone(), position(at, *offset)));
-            found.push((id, positions.chain(unknown).collect()));
+            found.push((id, positions.chain(unknown).collect(), group.without_offset(None, known)));
         }
     }
     found

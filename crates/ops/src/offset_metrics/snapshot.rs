@@ -18,6 +18,9 @@ pub(super) const STALE: Duration = Duration::from_secs(10 * 60);
 /// How long a group without any assignment keeps the lag of partitions in which it never committed. This bridges a rebalance
 /// or a crash loop, and ends before the lag alert would fire for a consumer that ran only once.
 const UNASSIGNED: Duration = Duration::from_secs(4 * 60);
+/// A position counts as stalled if it has not changed for longer than the usual commit intervals, and its record is a minute old.
+const STALLED: Duration = Duration::from_secs(40);
+const STALLED_RECORD_SECONDS: i64 = 60;
 /// The limit for the label text of all groups' partitions, which bounds the size of a scrape.
 const MAX_LABEL_BYTES: usize = 16 << 20;
 /// The label text of a partition, without the names of its group and topic.
@@ -87,6 +90,8 @@ struct Group {
     members: Option<usize>,
     /// Each position with the time at which it was read.
     positions: BTreeMap<TopicPartition, (Position, Instant)>,
+    /// Since when each position has been unchanged while the group had members.
+    unchanged: BTreeMap<TopicPartition, Instant>,
     listed: Instant,
     /// Whether the last complete listing lacked the group.
     is_missing: bool,
@@ -118,6 +123,27 @@ pub(crate) struct GroupLag {
     pub(crate) members: Option<usize>,
 }
 
+/// A partition with lag in which a group with members makes no progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Stall<'a> {
+    pub(crate) at: &'a TopicPartition,
+    /// The oldest unconsumed offset, and the estimated age of its record.
+    pub(crate) offset: i64,
+    pub(crate) seconds: i64,
+    pub(crate) lag: i64,
+    /// How long it has been observed.
+    pub(crate) period_ms: i64,
+    /// Without a commit, the consumer may also have started at the end of the log.
+    pub(crate) is_committed: bool,
+}
+
+impl Stall<'_> {
+    /// Returns a key that is highest for the stall that matters most.
+    pub(crate) fn rank(&self) -> (bool, bool, i64) {
+        (self.is_committed, self.lag > 1, self.seconds)
+    }
+}
+
 /// The cluster's offsets and groups, as far as they are known.
 #[derive(Debug, Clone)]
 pub(crate) struct OffsetSnapshot {
@@ -147,8 +173,12 @@ impl OffsetSnapshot {
             !(is_absent && was_missing) && now - group.listed < STALE
         });
         for (id, GroupReport { group_type, members, positions, assigned }) in listing.groups {
-            let (earlier_members, earlier) =
-                self.groups.remove(&id).map(|group| (group.members, group.positions)).unwrap_or_default();
+            let (earlier_members, earlier, mut unchanged) = self
+                .groups
+                .remove(&id)
+                .map(|it| (it.members, it.positions, it.unchanged))
+                .unwrap_or_default();
+            let members = members.or(earlier_members);
             let positions = match positions {
                 None => earlier,
                 Some(positions) => {
@@ -158,21 +188,34 @@ impl OffsetSnapshot {
                             Some((at, position))
                         })
                         .collect();
-                    let kept = earlier.into_iter().filter(|(_, (position, read))| {
-                        assigned.is_empty() && *position == Position::Uncommitted && now - *read < UNASSIGNED
-                    });
+                    let kept = earlier.iter().map(|(at, position)| (at.clone(), *position)).filter(
+                        |(_, (position, read))| {
+                            assigned.is_empty()
+                                && *position == Position::Uncommitted
+                                && now - *read < UNASSIGNED
+                        },
+                    );
                     let kept: Vec<_> = kept.collect();
                     for (at, position) in kept
                         .into_iter()
-                        .chain(assigned.into_iter().map(|at| (at, (Position::Uncommitted, now))))
+                        .chain(assigned.iter().map(|at| (at.clone(), (Position::Uncommitted, now))))
                     {
                         found.entry(at).or_insert(position);
                     }
+                    unchanged.retain(|at, _| {
+                        found.get(at).zip(earlier.get(at)).is_some_and(|(new, old)| new.0 == old.0)
+                    });
                     found
                 }
             };
-            let members = members.or(earlier_members);
-            self.groups.insert(id, Group { group_type, members, positions, listed: now, is_missing: false });
+            match members {
+                Some(1..) => assigned.into_iter().for_each(|at| _ = unchanged.entry(at).or_insert(now)),
+                _ => unchanged.clear(),
+            }
+            self.groups.insert(
+                id,
+                Group { group_type, members, positions, unchanged, listed: now, is_missing: false },
+            );
         }
         let (count, mut budget) = (self.groups.len(), MAX_LABEL_BYTES);
         self.groups.retain(|id, group| {
@@ -281,6 +324,26 @@ impl OffsetSnapshot {
                 lag.seconds = lag.seconds.max(self.age_ms(at, position.next(partition)).unwrap_or(0) / 1_000);
             }
             (id.as_str(), lag)
+        })
+    }
+
+    /// Returns each group with the partitions in which it has stalled.
+    pub(crate) fn stalled_groups(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = Stall<'_>>)> {
+        self.groups.iter().map(|(id, group)| {
+            let stalls = group.unchanged.iter().filter_map(|(at, since)| {
+                let (&(position, read), partition) = (group.positions.get(at)?, self.partitions.get(at)?);
+                let (offset, period) = (position.next(partition), read - *since);
+                let stall = Stall {
+                    at,
+                    offset,
+                    seconds: self.age_ms(at, offset)? / 1_000,
+                    lag: position.lag(Some(partition))?,
+                    period_ms: period.as_millis() as i64,
+                    is_committed: position != Position::Uncommitted,
+                };
+                (period >= STALLED && stall.seconds >= STALLED_RECORD_SECONDS).then_some(stall)
+            });
+            (id.as_str(), stalls)
         })
     }
 

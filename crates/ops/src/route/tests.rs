@@ -336,9 +336,12 @@ async fn logout_clears_the_cookie() {
     let request = Request::post("/logout").header("host", "localhost");
     let (response, _) = get_from(secured(None), request).await;
     let cookie = response.headers()[SET_COOKIE].to_str().expect("text");
-    assert_eq!(
-        (response.status(), cookie),
-        (StatusCode::NO_CONTENT, "ottla-1=; Max-Age=0; HttpOnly; SameSite=Strict")
+    let (name, rest) = cookie.split_once('=').expect("a cookie");
+    assert_eq!((response.status(), rest), (StatusCode::NO_CONTENT, "; Max-Age=0; HttpOnly; SameSite=Strict"));
+    let (other, _) = get_from(secured(None), Request::post("/logout").header("host", "localhost:8791")).await;
+    assert!(
+        !other.headers()[SET_COOKIE].as_bytes().starts_with(name.as_bytes()),
+        "another cluster on the host"
     );
 }
 

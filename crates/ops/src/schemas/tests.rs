@@ -151,9 +151,9 @@ async fn schemas_with_soft_deleted_references_and_failures_are_fetched_once() {
         assert_fails(&values[3], "no schema with ID 4");
         assert_eq!(requests.load(Ordering::Relaxed), 6);
     }
-    assert_eq!(registry.encode("a/b", None, "\"B\"").await.unwrap(), [0, 0, 0, 0, 1, 2]);
-    assert_eq!(registry.encode("a/b", None, "\"C\"").await.unwrap_err().status, 400);
-    assert_eq!(registry.encode("a/b", Some(9), "\"B\"").await.unwrap_err().status, 404);
+    assert_eq!(registry.encode("a/b", None, None, "\"B\"").await.unwrap(), [0, 0, 0, 0, 1, 2]);
+    assert_eq!(registry.encode("a/b", None, None, "\"C\"").await.unwrap_err().status, 400);
+    assert_eq!(registry.encode("a/b", Some(9), None, "\"B\"").await.unwrap_err().status, 404);
 }
 
 #[tokio::test]
@@ -193,7 +193,8 @@ async fn users_of_the_built_in_registry_share_neither_schemas_nor_failures() {
         let subjects = registry.subjects([1].into()).await;
         assert_eq!(subjects[&1].as_ref().is_ok_and(|names| !names.is_empty()), is_ann, "{user:?}");
     }
-    let denied = registry.for_user(Some("denied"), HERE).unwrap().encode("s", None, "1").await.unwrap_err();
+    let denied =
+        registry.for_user(Some("denied"), HERE).unwrap().encode("s", None, None, "1").await.unwrap_err();
     assert_eq!(denied, ApiError::new(StatusCode::FORBIDDEN, "that needs Read on the topic"));
 }
 
@@ -246,7 +247,7 @@ async fn a_schema_with_an_encryption_rule_encodes_nothing() {
         Some(json!({"id": 1, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [rule]}}))
     });
     let registry = registry.for_user(None, HERE).unwrap();
-    let error = registry.encode("on", None, "1").await.unwrap_err();
+    let error = registry.encode("on", None, None, "1").await.unwrap_err();
     assert!(error.status == 400 && error.why.contains("its rule pii (ENCRYPT) encrypts"), "{error:?}");
-    assert_eq!(registry.encode("off", None, "1").await.unwrap(), [0, 0, 0, 0, 1, 2]);
+    assert_eq!(registry.encode("off", None, None, "1").await.unwrap(), [0, 0, 0, 0, 1, 2]);
 }

@@ -1,87 +1,38 @@
-//! Fetches node-local warnings, such as a log that cannot be compacted.
-//!
-//! They are read from the HTTP operations port that each broker reports. If this machine cannot use that port, they come from the
-//! broker's status report, which has only the first ones.
+//! What brokers report about themselves: their warnings, such as a log that cannot be compacted, and their metrics.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use ottla_admin::{Admin, ConfigResourceType};
 use ottla_base::sort::StableSort;
-use ottla_client::overview::Health;
+use ottla_client::overview::Survey;
 use ottla_client::{Cluster, TaskSet, fetch_http};
 use ottla_config::describe::OPS_LISTENER;
 use ottla_config::node::fault_tolerance;
-use ottla_status::report::{NodeReport, Report};
-use serde::Deserialize;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// The size limit of a health response. It has one line per problem, so anything larger is not a health
-/// response.
-const MAX_HEALTH_BYTES: usize = 1 << 20;
 /// More voters than any quorum has.
 const MAX_VOTERS: usize = 16;
 /// The size limit of a metrics response.
 const MAX_METRICS_BYTES: usize = 64 << 20;
 
-/// Returns the warnings of all live brokers, except those already in `known` (a failed directory, for
-/// example).
-pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec<String> {
-    let results = of_each(cluster, |cluster, id, host| async move { of(&cluster, id, &host).await }).await;
-    let of_one = |(id, results): (i32, Result<Vec<String>, String>)| match results {
-        Ok(notices) => {
-            let lines = notices.into_iter().map(|notice| format!("broker {id}: {notice}"));
-            lines.filter(|line| !known.iter().any(|(_, problem)| problem == line)).collect()
-        }
-        Err(why) => vec![why],
-    };
-    results.into_iter().flat_map(of_one).collect()
-}
-
-/// Returns one broker's warnings.
-///
-/// # Errors
-/// Fails if the port should be reachable but does not return this broker's status.
-async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, String> {
-    let Some(reported) = reported_ops_address(cluster, id).await else {
-        return Ok(of_report(cluster, id).await);
-    };
-    let Some(at) = reachable(reported, host).await else { return Ok(of_report(cluster, id).await) };
-    let failed =
-        |why: String| format!("failed to get the health of broker {id} from its operations port {at}: {why}");
-    let (status, body) = fetch_http(at, "/healthz?verbose", MAX_HEALTH_BYTES, REQUEST_TIMEOUT)
-        .await
-        .map_err(|error| failed(error.to_string()))?;
-    // The health endpoint requires authentication. That is not a problem of the node.
-    if status == 401 {
-        return Ok(of_report(cluster, id).await);
-    }
-    notices(&body, id, &cluster_id(cluster).await)
-        .ok_or_else(|| failed("the response is not from this broker".to_owned()))
-}
-
-/// Returns the warnings in a broker's status report. There are none if it is not available.
-async fn of_report(cluster: &Cluster, id: i32) -> Vec<String> {
-    let mut notices =
-        report(cluster, id).await.ok().flatten().map(|report| report.notices).unwrap_or_default();
+/// Returns the brokers' warnings, except those that the survey has as problems (a failed directory, for example).
+pub(super) fn of_all(survey: &Survey) -> Vec<String> {
+    let known = survey.problems();
     // The fault tolerance warning concerns the whole cluster, so it is not repeated for each broker.
-    notices.retain(|notice| !(1..=MAX_VOTERS).any(|voters| fault_tolerance(voters).as_ref() == Some(notice)));
-    notices
+    let is_local =
+        |notice: &&String| !(1..=MAX_VOTERS).any(|voters| fault_tolerance(voters).as_ref() == Some(notice));
+    let lines = survey.node_reports().flat_map(|(id, report)| {
+        report.notices.iter().filter(is_local).map(move |notice| format!("broker {id}: {notice}"))
+    });
+    lines.filter(|line| !known.iter().any(|(_, problem)| problem == line)).collect()
 }
 
-/// Reads a broker's status report with DescribeConfigs. Apache Kafka and the first releases of Ottla have none.
-pub(super) async fn report(cluster: &Cluster, id: i32) -> Result<Option<NodeReport>, String> {
-    let (admin, name) = (Admin::new(cluster), id.to_string());
-    let entries = admin.describe_configs(ConfigResourceType::Broker, &name, Some(&[NodeReport::KEY]));
-    let entries = timeout(REQUEST_TIMEOUT, entries)
-        .await
-        .map_err(|why| why.to_string())?
-        .map_err(|why| why.to_string())?;
-    let text: String =
-        entries.into_iter().filter(|it| it.name == NodeReport::KEY).filter_map(|it| it.value).collect();
-    if text.is_empty() { Ok(None) } else { serde_json::from_str(&text).map_err(|why| why.to_string()) }
+/// Returns a line for each part of the cluster that the survey could not check.
+pub(super) fn unchecked(survey: &Survey) -> Vec<String> {
+    survey.unchecked().iter().map(|what| format!("not checked: {what}")).collect()
 }
 
 /// Fetches `/metrics` from each live broker.
@@ -125,10 +76,6 @@ async fn metrics(cluster: &Cluster, id: i32, host: &str) -> Result<String, Strin
     }
 }
 
-async fn cluster_id(cluster: &Cluster) -> String {
-    cluster.describe(false, false).await.map(|cluster| cluster.cluster_id).unwrap_or_default()
-}
-
 /// Reads a broker's operations address with DescribeConfigs. Apache Kafka's brokers have no such key.
 async fn reported_ops_address(cluster: &Cluster, id: i32) -> Option<SocketAddr> {
     let (admin, name) = (Admin::new(cluster), id.to_string());
@@ -159,49 +106,9 @@ fn is_local(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
-/// The fields of a node's health response that are used here.
-#[derive(Deserialize)]
-struct NodeStatus {
-    node_id: i32,
-    cluster_id: String,
-    #[serde(default)]
-    quorum: Quorum,
-    notices: Vec<String>,
-}
-
-#[derive(Deserialize, Default)]
-struct Quorum {
-    voters: Vec<i32>,
-}
-
-/// Extracts the warnings from a health response. Returns `None` if it is from another node or cluster.
-fn notices(body: &str, id: i32, cluster_id: &str) -> Option<Vec<String>> {
-    let mut status: NodeStatus = serde_json::from_str(body).ok()?;
-    if status.node_id != id || status.cluster_id != cluster_id {
-        return None;
-    }
-    // The fault tolerance warning concerns the whole cluster, so it is not repeated for each broker.
-    let of_voters = fault_tolerance(status.quorum.voters.len());
-    status.notices.retain(|notice| Some(notice) != of_voters.as_ref());
-    Some(status.notices)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const BODY: &str = r#"{"node_id":2,"cluster_id":"c","quorum":{"voters":[1]},"notices":
-        ["1 controller: no fault tolerance for metadata; use 3","t-0 is not compacted and only grows: why"]}"#;
-
-    #[test]
-    fn extracts_node_local_warnings() {
-        let results = |id, cluster| notices(BODY, id, cluster);
-        assert_eq!(results(2, "c"), Some(vec!["t-0 is not compacted and only grows: why".to_owned()]));
-        assert_eq!((results(1, "c"), results(2, "d")), (None, None), "another node has taken the port");
-        for strange in ["", "{}", "[]", "<html>"] {
-            assert_eq!(notices(strange, 2, "c"), None);
-        }
-    }
 
     #[test]
     fn connects_only_to_the_brokers_own_addresses() {

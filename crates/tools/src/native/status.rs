@@ -13,7 +13,7 @@ use ottla_cli::stdio::{self, Colour};
 use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
 use ottla_records::clock::now_ms;
-use ottla_status::report::ScrubReport;
+use ottla_status::report::{EndedRepair, ScrubReport};
 
 use super::{Output, OutputFormat, base_properties, block_on, notices, unreachable};
 use crate::json_output::json;
@@ -52,8 +52,8 @@ pub(super) struct HealthArguments {
     output: Output,
 }
 
-/// What each broker that scrubs has found, by broker ID.
-type Scrubs = std::collections::BTreeMap<i32, ScrubReport>;
+/// The most repairs of each outcome that the text lists.
+const MAX_REPAIRS: usize = 5;
 
 /// Reports a hung cluster sooner than the one-minute timeout of Kafka's tools.
 const REQUEST_TIMEOUT_MS: u64 = 5_000;
@@ -82,40 +82,27 @@ async fn survey(bootstrap: &str) -> Result<Survey, ClusterError> {
     view
 }
 
-/// Like [`survey`], but also fetches node-local warnings, such as a disk that is filling up or a log that
-/// cannot be compacted, and the backups and mirrors.
-async fn survey_with_notices(
-    bootstrap: &str,
-) -> Result<(Survey, Vec<String>, Scrubs, Recovery), ClusterError> {
+/// Like [`survey`], but also fetches the backups and mirrors.
+async fn survey_with_recovery(bootstrap: &str) -> Result<(Survey, Recovery), ClusterError> {
     let cluster = connect(bootstrap).await?;
-    let survey = async {
-        let view = Survey::fetch(&cluster).await?;
-        let problems = view.problems();
-        let scrub = |cluster, id, _| async move { notices::report(&cluster, id).await.ok()??.scrub };
-        let (notices, scrubs) =
-            tokio::join!(notices::of_all(&cluster, &problems), notices::of_each(&cluster, scrub));
-        let scrubs = scrubs.into_iter().filter_map(|(id, scrub)| Some((id, scrub?))).collect();
-        Ok::<_, ClusterError>((view, notices, scrubs))
-    };
     let admin = Admin::new(&cluster);
-    let (survey, recovery) = tokio::join!(survey, admin.describe_recovery(RECOVERY_TIMEOUT));
+    let (survey, recovery) = tokio::join!(Survey::fetch(&cluster), admin.describe_recovery(RECOVERY_TIMEOUT));
     cluster.close();
-    survey.map(|(view, notices, scrubs)| (view, notices, scrubs, recovery))
+    Ok((survey?, recovery))
 }
 
 pub(super) fn status(arguments: Arguments) -> ExitCode {
     block_on(async {
         loop {
-            let code = match survey_with_notices(&arguments.bootstrap).await {
-                Ok((view, notices, scrubs, Recovery { backups, mirrors, .. })) => {
+            let code = match survey_with_recovery(&arguments.bootstrap).await {
+                Ok((view, Recovery { backups, mirrors, .. })) => {
+                    let notices = notices::of_all(&view);
                     let copies = Copies::of(backups.as_deref().ok(), mirrors.as_deref().ok(), now_ms());
                     let shown = match arguments.output.form() {
                         OutputFormat::Text => {
-                            text(&view, &notices, now_ms()) + &scrub_text(&scrubs) + &copies.text()
+                            text(&view, &notices, now_ms()) + &scrub_text(&view, now_ms()) + &copies.text()
                         }
-                        OutputFormat::Json => {
-                            json(&StatusJson::of(&view, &notices, copies).with_scrubs(&scrubs)) + "\n"
-                        }
+                        OutputFormat::Json => json(&StatusJson::of(&view, &notices, copies)) + "\n",
                     };
                     if arguments.watch.is_some() && arguments.output.form() == OutputFormat::Text {
                         stdio::clear_screen();
@@ -152,14 +139,17 @@ pub(super) fn health(arguments: HealthArguments) -> ExitCode {
                 Ok(view) => view.problems().into_iter().map(|(_, message)| message).collect(),
                 Err(error) => vec![unreachable(&arguments.bootstrap, error)],
             };
+            let unchecked = found.as_ref().map(notices::unchecked).unwrap_or_default();
             match arguments.output.form() {
                 OutputFormat::Text => {
                     println!("{}", coloured(health));
-                    for complaint in complaints {
+                    for complaint in complaints.into_iter().chain(unchecked) {
                         println!("  {complaint}");
                     }
                 }
-                OutputFormat::Json => println!("{}", json(&HealthJson::of(health, complaints))),
+                OutputFormat::Json => {
+                    println!("{}", json(&HealthJson::of(health, complaints, found.ok().as_ref())))
+                }
             }
             return ExitCode::from(health as u8);
         }
@@ -180,7 +170,9 @@ fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
     let mut out = String::new();
     let health = view.health();
     let _ = writeln!(out, "cluster {}: {}", view.cluster_id, coloured(health));
-    for message in view.problems().iter().map(|(_, message)| message).chain(notices) {
+    for message in
+        view.problems().iter().map(|(_, message)| message).chain(notices).chain(&notices::unchecked(view))
+    {
         let _ = writeln!(out, "  {message}");
     }
     let _ = writeln!(out, "\nbrokers");
@@ -232,19 +224,32 @@ fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
     out
 }
 
-/// Sums up the damage that the brokers have found since they started.
-fn scrub_text(scrubs: &Scrubs) -> String {
-    let Some(age_ms) = scrubs.values().map(|scrub| scrub.unchecked_age_ms).max() else {
+/// Sums up the damage that the brokers have found since they started, and lists the last repairs.
+fn scrub_text(survey: &Survey, now_ms: i64) -> String {
+    let scrubs: Vec<ScrubReport> = survey.node_reports().filter_map(|(_, report)| report.scrub).collect();
+    let Some(age_ms) = scrubs.iter().map(|scrub| scrub.unchecked_age_ms).max() else {
         return String::new();
     };
-    let age = match age_ms / 60_000 {
+    let sum = |count: fn(&ScrubReport) -> u64| scrubs.iter().map(count).sum::<u64>();
+    let (found, repaired) = (sum(|it| it.damage_found), sum(|it| it.repairs));
+    let mut out =
+        format!("damage: {found} found, {repaired} repaired; oldest unchecked data: {}\n", span(age_ms));
+    let (losses, whole): (Vec<_>, Vec<_>) = survey.repairs().into_iter().partition(|it| it.has_lost_records);
+    for (outcome, repairs) in [("gave up records of", losses), ("repaired", whole)] {
+        for EndedRepair { time_ms, node, topic, partition, .. } in repairs.into_iter().take(MAX_REPAIRS) {
+            let age = span(now_ms.saturating_sub(*time_ms).max(0).unsigned_abs());
+            let _ = writeln!(out, "  broker {node} {outcome} {}-{partition}, {age} ago", plain(topic));
+        }
+    }
+    out
+}
+
+fn span(ms: u64) -> String {
+    match ms / 60_000 {
         minutes @ ..120 => format!("{minutes} min"),
         minutes @ ..2_880 => format!("{} h", minutes / 60),
         minutes => format!("{} days", minutes / 1_440),
-    };
-    let sum = |count: fn(&ScrubReport) -> u64| scrubs.values().map(count).sum::<u64>();
-    let (found, repaired) = (sum(|it| it.damage_found), sum(|it| it.repairs));
-    format!("damage: {found} found, {repaired} repaired; oldest unchecked data: {age}\n")
+    }
 }
 
 fn ago(at_ms: i64, now_ms: i64) -> String {

@@ -61,7 +61,7 @@ pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigs
         access.as_ref().is_none_or(|it| it.authorize_silently(Operation::Describe, Resource::Topic(topic)))
     };
     match part {
-        Part::Status => report_entries(&services.status_report()),
+        Part::Status => report_entries(&services.status_report(is_visible)),
         Part::History => report_entries(&services.history_report()),
         Part::Connections => report_entries(&services.connections_report()),
         Part::Topics => report_entries(&services.topics_report(is_visible)),

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin::{Admin, ConfigChange};
 use ottla_client::Cluster;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
+use super::keys::{RETENTION_KEYS, check_known, entry_of, in_unit_of, retention_ms};
 use super::{ConfigEntry, ConfigSource, ConfigSynonym, Resource, registered};
 use crate::api::topics::{Operation, TopicNamePath, await_visible, found, piped};
 use crate::api::{ApiError, Call, Change, Command};
@@ -66,8 +68,8 @@ pub(super) async fn topic(
     body: ConfigAlteration,
 ) -> Result<Change<ConfigAltered>, ApiError> {
     let cluster = call.brokers().await?;
-    found(&cluster, &at.topic).await?;
-    alter(&call, &cluster, Resource::Topic(&at.topic), ConfigSource::Topic, body).await
+    let id = found(&cluster, &at.topic).await?.topic_id;
+    alter(call, &cluster, (Resource::Topic(&at.topic), id), ConfigSource::Topic, body).await
 }
 
 pub(super) async fn node(
@@ -78,22 +80,37 @@ pub(super) async fn node(
     let cluster = call.brokers().await?;
     let id = registered(&cluster, &at.node).await?;
     let level = if at.cluster_wide == Some(true) { ConfigSource::Brokers } else { ConfigSource::Broker };
-    alter(&call, &cluster, Resource::Node(id), level, body).await
+    alter(call, &cluster, (Resource::Node(id), Uuid::nil()), level, body).await
 }
 
 async fn alter(
-    call: &Call,
+    call: Call,
     cluster: &Cluster,
-    resource: Resource<'_>,
+    (resource, topic_id): (Resource<'_>, Uuid),
     level: ConfigSource,
     body: ConfigAlteration,
 ) -> Result<Change<ConfigAltered>, ApiError> {
     let (set, reset) = (body.set.unwrap_or_default(), body.reset.unwrap_or_default());
     check(&set, &reset)?;
     let before = resource.describe(cluster).await?;
+    if level != ConfigSource::Topic {
+        set.keys().try_for_each(|key| check_known(&before, key))?;
+    }
     let mut changes: Vec<_> =
         set.iter().map(|(key, value)| preview(&before, level, key, Some(value))).collect();
     changes.extend(reset.iter().map(|key| preview(&before, level, key, None)));
+    // The synonyms of these keys omit `log.retention.hours`, which is their default.
+    for change in &mut changes {
+        if change.name == "log.retention.ms" {
+            let inherited = || retention_ms(&before, &RETENTION_KEYS[1..]);
+            change.before = change.before.take().or_else(inherited);
+            change.after = change.after.take().or_else(inherited);
+        } else if change.name == "retention.ms" && change.after.is_none() {
+            let of_node = Resource::Node(call.shared.node.status().node_id).describe(cluster).await;
+            change.after = retention_ms(&of_node.unwrap_or_default(), &RETENTION_KEYS);
+        }
+    }
+    let call = &call.pinned((topic_id, changes.iter().map(|change| &change.before).collect::<Vec<_>>()))?;
     let secrets: Vec<&str> = changes
         .iter()
         .filter(|change| change.is_sensitive)
@@ -176,14 +193,7 @@ fn check(set: &BTreeMap<String, String>, reset: &BTreeSet<String>) -> Result<(),
 
 /// Returns whether a node key may hold a secret. Like Kafka, this assumes so for a key that it does not know.
 fn is_sensitive(known: &[ConfigEntry], key: &str) -> bool {
-    let is_base = |entry: &&ConfigEntry| {
-        key.starts_with("listener.name.")
-            && key.strip_suffix(&entry.name).is_some_and(|rest| rest.ends_with('.'))
-    };
-    let exact = known.iter().find(|entry| entry.name == key);
-    exact
-        .or_else(|| known.iter().filter(is_base).max_by_key(|entry| entry.name.len()))
-        .is_none_or(|entry| entry.is_sensitive)
+    entry_of(known, key).is_none_or(|entry| entry.is_sensitive)
 }
 
 /// Describes the effect of setting a key at a level, or of resetting it if `value` is `None`.
@@ -202,14 +212,10 @@ fn preview(known: &[ConfigEntry], level: ConfigSource, key: &str, value: Option<
         .flat_map(|entry| &entry.synonyms)
         .filter(|synonym| !(is_cluster_wide && synonym.source == ConfigSource::Broker))
         .collect();
-    // `log.retention.hours` is a synonym of `retention.ms`, but its value has another unit.
-    let value_of = |synonym: &&ConfigSynonym| {
-        let has_other_unit = [".hours", ".minutes"].iter().any(|unit| synonym.name.ends_with(unit));
-        synonym.value.clone().filter(|_| !has_other_unit || synonym.name == key)
-    };
+    let value_of = |synonym: &&ConfigSynonym| in_unit_of(key, &synonym.name, synonym.value.as_deref()?);
     let before = match is_overridden {
         true => levels.first().and_then(value_of),
-        false => entry.and_then(|entry| entry.value.clone()),
+        false => entry.and_then(|entry| entry.value.clone()).or_else(|| levels.first().and_then(value_of)),
     };
     let after = match value {
         Some(value) => Some(value.clone()),
@@ -309,7 +315,7 @@ mod tests {
         };
         assert_eq!(reset(Broker, "k"), (Some("1".into()), Some("2".into()), false));
         assert_eq!(reset(Brokers, "k"), (Some("2".into()), Some("3".into()), true));
-        assert_eq!(reset(Topic, "retention.ms"), (Some("5".into()), None, false));
+        assert_eq!(reset(Topic, "retention.ms"), (Some("5".into()), Some("3600000".into()), false));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use ottla_admin::{GroupOffsets, Offsets};
 use ottla_client::TopicPartition;
 
 use crate::api::Call;
-use crate::offset_metrics::OffsetSnapshot;
+use crate::offset_metrics::{OffsetSnapshot, Stall};
 
 /// The latest samples, if there are any yet.
 pub(super) struct RecordAges(Option<Arc<OffsetSnapshot>>);
@@ -14,6 +14,12 @@ pub(super) struct RecordAges(Option<Arc<OffsetSnapshot>>);
 impl RecordAges {
     pub(super) async fn of(call: &Call) -> RecordAges {
         RecordAges(call.caller.lag_sampler.recent().await)
+    }
+
+    /// Returns the partitions in which a group has made no progress lately.
+    pub(super) fn stalls(&self, group: &str) -> Vec<Stall<'_>> {
+        let groups = self.0.iter().flat_map(|snapshot| snapshot.stalled_groups());
+        groups.filter(|(id, _)| *id == group).flat_map(|(_, stalls)| stalls).collect()
     }
 
     /// Returns the age in seconds of a partition's oldest unconsumed record.

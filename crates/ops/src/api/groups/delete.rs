@@ -40,6 +40,7 @@ pub(super) async fn group(
     require_empty(&group, "delete the group")?;
     let known = Admin::new(&cluster).topic_index().await?;
     let offsets = progress::of_group(&cluster, &group, &known).await?.offsets;
+    let call = call.pinned(&offsets)?;
     let command = call.command(tool(group.group_type)).await?.flag("--delete").option("--group", name);
     if !call.dry_run {
         let deleted = Admin::new(&cluster).delete_group(name).await;
@@ -67,6 +68,7 @@ pub(super) async fn offsets(
         return Err(ApiError::not_found(format!("the group has no offsets in topic {topic}")));
     }
     authorize(&group, &cluster, "delete the offsets", authorized::DELETE, &[&topic]).await?;
+    let call = call.pinned(partitions.iter().map(|at| progress.offsets.get(at)).collect::<Vec<_>>())?;
     let deleted =
         DeletedGroupOffsets { topics: BTreeSet::from([topic.clone()]), partitions: partitions.len() };
     let command = (call.command(tool(group.group_type)).await?.flag("--delete-offsets"))

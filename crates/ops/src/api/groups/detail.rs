@@ -16,7 +16,8 @@ use super::problems::{GroupProblem, problems};
 use super::progress::{self, LOG_END, LOG_START, log_offsets};
 use crate::api::{ApiError, Call};
 
-/// A group's members, and every partition that is assigned or has a committed offset.
+/// A group's members, and every partition that is assigned or has a committed offset. A group without members also lists the
+/// other partitions of its topics.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct GroupPage {
@@ -96,6 +97,8 @@ pub(super) struct GroupPartition {
     pub(super) lag: Option<i64>,
     /// The estimated age of the oldest unconsumed record.
     pub(super) lag_seconds: Option<i64>,
+    /// Whether a member owns the partition, but the committed offset stays at a record that is over a minute old.
+    pub(super) is_stuck: bool,
     /// The ID of the member that owns the partition. In a share group, one of the members that share it.
     pub(super) member: Option<String>,
     /// The number of members that are assigned the partition. It exceeds 1 only in a share group.
@@ -110,10 +113,12 @@ pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiErr
     let known = Admin::new(&cluster).topic_index().await?;
     let mut progress = progress::of_group(&cluster, &group, &known).await?;
     let owners = owners(&group.members);
+    let uncommitted = progress.without_offset(Some(&group), &known);
     let all: BTreeSet<TopicPartition> = progress
         .offsets
         .keys()
         .chain(&progress.unread)
+        .chain(&uncommitted)
         .chain(owners.keys().copied())
         .cloned()
         .collect_btree();
@@ -123,7 +128,14 @@ pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiErr
         log_offsets(&cluster, &known, &all, LOG_END),
         RecordAges::of(&call),
     );
-    progress.add_uncommitted(&group, &starts);
+    progress.add_uncommitted(uncommitted, &starts);
+    let stalls = ages.stalls(&group.id).into_iter().filter(|stall| {
+        // The sample may be older than the group's last commit.
+        progress.offsets.get(stall.at).is_some_and(|committed| *committed <= stall.offset)
+    });
+    let stuck =
+        super::confirm_stuck(&call, stalls.map(|stall| (stall.at, stall)).collect(), usize::MAX).await;
+    let stuck: BTreeSet<&TopicPartition> = stuck.into_iter().map(|(at, _)| at).collect_btree();
     let in_flight = match group.group_type == GroupType::Share {
         true => {
             let reachable: Vec<TopicPartition> = ends.keys().cloned().collect();
@@ -140,6 +152,7 @@ pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiErr
         next_offset: ends.get(at).copied(),
         lag: lag(at),
         lag_seconds: ages.of_partition(at, &progress, &ends),
+        is_stuck: stuck.contains(at),
         member: owners.get(at).map(|(member, _)| member.id.clone()),
         owners: owners.get(at).map_or(0, |(_, count)| *count),
         held: in_flight.as_ref().and_then(|found| found.of_partition(at)).map(InFlightRecords::from),

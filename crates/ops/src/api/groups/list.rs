@@ -142,16 +142,14 @@ pub(super) async fn list(call: Call, params: GroupListParams) -> Result<GroupLis
         let is_wanted = |at: &TopicPartition| params.topic.as_ref().is_none_or(|topic| **topic == *at.topic);
         let mut uncommitted = BTreeSet::new();
         for (group, progress) in details.values() {
-            let Some((group, progress)) = group.as_ref().zip(progress.as_ref()) else { continue };
-            uncommitted.extend(progress.without_offset(group).filter(|at| is_wanted(at)).cloned());
+            let partitions = progress.iter().flat_map(|it| it.without_offset(group.as_ref(), &known));
+            uncommitted.extend(partitions.filter(is_wanted));
         }
         let starts = log_offsets(&cluster, &known, &uncommitted, LOG_START).await;
         let mut new: BTreeSet<TopicPartition> = uncommitted.difference(&queried).cloned().collect_btree();
         for (group, progress) in details.values_mut() {
             let Some(progress) = progress else { continue };
-            if let Some(group) = group {
-                progress.add_uncommitted(group, &starts);
-            }
+            progress.add_uncommitted(progress.without_offset(group.as_ref(), &known), &starts);
             progress.offsets.retain(|at, _| is_wanted(at));
             new.extend(progress.offsets.keys().filter(|at| !queried.contains(*at)).cloned());
         }

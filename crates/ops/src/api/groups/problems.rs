@@ -17,6 +17,7 @@ enum GroupProblemKind {
     BeforeLogStart,
     AfterLogEnd,
     NotReady,
+    Stuck,
     NoMembers,
     Unassigned,
     Rebalancing,
@@ -48,6 +49,9 @@ impl GroupProblemKind {
             }
             Self::NotReady => {
                 "No tasks are assigned, because a source topic is missing or has the wrong partition count, or an internal topic is not created yet. The application's log names the topic."
+            }
+            Self::Stuck => {
+                "The committed offset does not advance, although a member owns the partition. Look at the record there, and for errors in the consumer's log. To skip the record, stop the group and shift its offset."
             }
             Self::NoMembers => {
                 "The group has lag and no members. Start its consumers, or delete the group if it is no longer used. Consumers that assign partitions themselves are not members."
@@ -104,6 +108,7 @@ pub(super) fn problems(group: &GroupDescription, partitions: &[GroupPartition]) 
         );
     }
     found.extend(Kind::AfterLogEnd.of_partitions(partitions, |at| Some(at.committed? - at.next_offset?)));
+    found.extend(Kind::Stuck.of_partitions(partitions, |at| at.lag.filter(|_| at.is_stuck)));
     match group.state.as_str() {
         "NotReady" => found.push(Kind::NotReady.problem(0)),
         EMPTY => found.extend(Kind::NoMembers.of_partitions(partitions, |at| at.lag)),

@@ -2,10 +2,10 @@
 
 mod plan;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use ottla_admin::{Admin, Offsets};
+use ottla_admin::{Admin, Offsets, ResetTarget};
 use ottla_base::sort::CollectBTree;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_protocol::ErrorCode;
@@ -37,9 +37,12 @@ pub(super) struct GroupResetRequest {
     to: Option<String>,
     /// Instead of `to`: the number that is added to each offset, as text. A negative shift reads records again.
     shift: Option<String>,
-    /// The topics to reset, whether or not the group has offsets in them. By default, every partition in which it
-    /// has one is reset, except in the repartition topics of a streams group.
+    /// The topics to reset, whether or not the group has offsets in them. By default, every topic in which it
+    /// has one is reset, except the repartition topics of a streams group.
     topics: Option<Vec<GroupResetTopic>>,
+    /// The `to` of each partition in a preview, in decimal, by names such as `orders-0`. If given, only these partitions are
+    /// reset, to these offsets, so nothing that arrived after the preview is skipped.
+    previewed_offsets: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -66,7 +69,7 @@ pub(super) struct GroupReset {
 struct GroupOffsetMove {
     topic: String,
     partition: i32,
-    /// The old offset. Null only in a partition without one, which must be selected by `topics`.
+    /// The old offset. Null in a partition without one.
     from: Option<i64>,
     to: i64,
     /// The number of offsets in the log that are skipped, or, if negative, read again. Null without `from`.
@@ -88,6 +91,7 @@ pub(super) async fn reset(
     let old = progress::of_group(&cluster, &group, &known).await?.offsets;
     let plan = Plan { group: &group, known: &known, old: &old, position };
     let scope = plan.scope(&params, &body)?;
+    let call = call.pinned(scope.iter().map(|at| (known.id(&at.topic), old.get(at))).collect::<Vec<_>>())?;
     // In the reset itself the coordinator decides, for each partition.
     if call.dry_run {
         let mut topics: Vec<&str> = scope.iter().map(|at| &*at.topic).collect();
@@ -95,7 +99,7 @@ pub(super) async fn reset(
         authorize(&group, &cluster, "reset the offsets", authorized::READ, &topics).await?;
     }
 
-    let new = resolve(&cluster, &plan, &scope).await?;
+    let new = resolve(&cluster, &plan, plan.targets(&scope, body.previewed_offsets.as_ref())?).await?;
     let left_out: Vec<String> =
         scope.iter().filter(|at| !new.contains_key(*at)).map(ToString::to_string).collect();
     if new.is_empty() {
@@ -123,11 +127,10 @@ pub(super) async fn reset(
 async fn resolve(
     cluster: &Cluster,
     plan: &Plan<'_>,
-    scope: &BTreeSet<TopicPartition>,
+    mut targets: BTreeMap<TopicPartition, ResetTarget>,
 ) -> Result<BTreeMap<TopicPartition, GroupOffsetMove>, ApiError> {
     // A request for a leaderless partition would wait for a leader.
-    let led = scope.iter().filter(|at| plan.known.leaders.contains_key(*at));
-    let targets = led.map(|at| (at.clone(), plan.position)).collect();
+    targets.retain(|at, _| plan.known.leaders.contains_key(at));
     let resets = Admin::new(cluster).plan_offset_reset(&targets, plan.old).await?;
     let moves = resets.into_iter().filter_map(|(at, reset)| {
         let reset = reset.ok()?;

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_status::report::HistoryReport;
+use ottla_status::report::{HistoryReport, MissingNode, MissingReason};
 use serde::Serialize;
-
-use crate::node_report::{MissingNode, MissingReason};
 
 pub(super) const STEP_MS: i64 = 10_000;
 const SPAN_MS: i64 = 3_600_000;
@@ -31,6 +29,16 @@ pub(super) struct TrafficHistory {
     fetch_p50_ms: Vec<Option<f64>>,
     fetch_p99_ms: Vec<Option<f64>>,
     disks: Vec<DiskHistory>,
+    /// The brokers that are missing from some of the sums, because they were down or have lost their history in a restart.
+    gaps: Vec<HistoryGap>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct HistoryGap {
+    node: i32,
+    /// The end of the last period without its values.
+    until_ms: i64,
 }
 
 /// The used share of a broker's fullest disk, from 0 to 1.
@@ -93,6 +101,15 @@ impl NodeHistories {
             used: times_ms.iter().map(|time| slots.get(time)?[7]).collect(),
         });
         let disks = disks.collect();
+        // The brokers of a new cluster begin in different periods.
+        let counts = |at: usize| at > 1 || records_in[at] > Some(0.0);
+        let gaps = nodes().filter_map(|(node, slots)| {
+            let at = (0..times_ms.len())
+                .rfind(|at| !slots.contains_key(&times_ms[*at]))
+                .filter(|at| counts(*at))?;
+            Some(HistoryGap { node: *node, until_ms: times_ms[at] + STEP_MS })
+        });
+        let gaps = gaps.collect();
         TrafficHistory {
             times_ms,
             bytes_in,
@@ -103,6 +120,7 @@ impl NodeHistories {
             fetch_p50_ms,
             fetch_p99_ms,
             disks,
+            gaps,
         }
     }
 }
@@ -154,6 +172,17 @@ mod tests {
         assert_eq!(all.produce_p99_ms, [Some(1.0), None, Some(5.0), Some(5.0)]);
         assert_eq!(all.disks[1].used, [None, None, Some(5.0), Some(5.0)]);
         assert_eq!(histories.merge(Some(2), NOW).bytes_in, [Some(5.0); 2]);
+    }
+
+    #[test]
+    fn a_restarted_broker_leaves_a_gap() {
+        let mut histories = NodeHistories::default();
+        histories.update(
+            &[1, 2],
+            [(1, report(0, &[-30, -20, -10], 1.0)), (2, report(0, &[-10], 1.0))].into(),
+            NOW,
+        );
+        assert_eq!(histories.merge(None, NOW).gaps, [HistoryGap { node: 2, until_ms: NOW - 10_000 }]);
     }
 
     #[test]

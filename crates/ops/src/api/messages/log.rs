@@ -36,6 +36,7 @@ pub(super) struct TopicLog {
     cluster: Cluster,
     pub(super) name: String,
     pub(super) id: Uuid,
+    pub(super) is_internal: bool,
     /// The number of partitions of the whole topic.
     pub(super) partitions: usize,
     /// The leader of each partition, or -1.
@@ -63,6 +64,7 @@ impl TopicLog {
             cluster,
             name: name.to_owned(),
             id: topic.topic_id,
+            is_internal: crate::api::topics::is_internal(&topic),
             partitions: topic.partitions.len(),
             leaders,
         })

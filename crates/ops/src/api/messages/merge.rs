@@ -3,11 +3,13 @@
 //!
 //! A page holds exactly the matching records between each partition's `start` and `position`, so a page that starts
 //! at those positions neither skips nor repeats a record. Partitions are interleaved by timestamp, but each keeps
-//! its offset order: a record is ranked by the most extreme timestamp that its partition has had so far.
+//! its offset order: a record is ranked by the most extreme timestamp that its partition has had so far. A record that is ahead
+//! of those that follow it takes their time, so that one odd timestamp does not hold back the rest of its partition.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
-use ottla_records::{Decompressor, RecordIter};
+use ottla_records::{Decompressor, Record, RecordIter};
 
 use super::batches::{BatchBody, Chunk, FetchedBatch, MAX_DECOMPRESSED_BYTES};
 use super::filter::Filter;
@@ -23,6 +25,8 @@ const MAX_READ_BYTES: i32 = 1 << 20;
 const ROUND_OPENED_BYTES: usize = 8 << 20;
 /// The number of offsets that a backward search reads first.
 const SEARCH_WINDOW: i64 = 1_000;
+/// The number of following records with which a timestamp is compared.
+const LOOKAHEAD: usize = 4;
 
 /// The log start offset, last stable offset and high watermark of a partition, in ascending order.
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +36,14 @@ pub(super) struct Extent {
     pub(super) end: i64,
 }
 
+impl Extent {
+    /// Cuts off the offsets before the result of a lookup by time, which is -1 if no record is that late.
+    pub(super) fn starting_at(self, found: i64) -> Extent {
+        let first = if found < 0 { self.end } else { found.clamp(self.first, self.end) };
+        Extent { first: first.min(self.stable), ..self }
+    }
+}
+
 /// Selects the records of a page.
 #[derive(Clone)]
 pub(super) struct Selection {
@@ -39,6 +51,8 @@ pub(super) struct Selection {
     /// Whether to read like a `read_committed` consumer.
     pub(super) is_committed: bool,
     pub(super) filter: Option<Filter>,
+    /// The timestamps of the wanted records.
+    pub(super) period: Option<Range<i64>>,
     /// The maximum number of records, at least 1.
     pub(super) limit: usize,
     /// The size at which keys and values are truncated.
@@ -47,6 +61,13 @@ pub(super) struct Selection {
     pub(super) page_bytes: usize,
     /// Whether to decode keys and values with the schema registry.
     pub(super) decodes: bool,
+}
+
+impl Selection {
+    /// Returns whether records may have to be passed over to fill a page.
+    pub(super) fn is_search(&self) -> bool {
+        self.filter.is_some() || self.period.is_some()
+    }
 }
 
 /// The progress in one partition. Positions lie between records: position 5 is just before offset 5.
@@ -123,6 +144,21 @@ impl Opened {
     }
 }
 
+/// What may become a row of the page.
+enum Match<'a> {
+    Record(&'a FetchedBatch, Record<'a>),
+    Unreadable(&'a FetchedBatch, &'a str),
+}
+
+impl Match<'_> {
+    fn timestamp(&self) -> i64 {
+        match self {
+            Match::Record(_, record) => record.timestamp,
+            Match::Unreadable(batch, _) => batch.header.map_or(-1, |header| header.max_timestamp),
+        }
+    }
+}
+
 /// The timestamp, partition and offset of a record, inverted when reading backward. The lowest comes first.
 type Rank = (i64, i64, i64);
 
@@ -144,9 +180,9 @@ pub(super) struct Merge {
 impl Merge {
     pub(super) fn new(selection: Selection, mut lanes: BTreeMap<i32, Lane>) -> Merge {
         let busy = lanes.values().filter(|lane| lane.remaining() > 0).count().clamp(1, 1 << 20) as i32;
-        let (window, most) = match selection.filter {
-            Some(_) => (SEARCH_WINDOW, MAX_READ_BYTES),
-            None => (selection.limit as i64 + 1, MAX_READ_BYTES / 4),
+        let (window, most) = match selection.is_search() {
+            true => (SEARCH_WINDOW, MAX_READ_BYTES),
+            false => ((selection.limit + LOOKAHEAD) as i64 + 1, MAX_READ_BYTES / 4),
         };
         for lane in lanes.values_mut() {
             lane.window = window;
@@ -222,7 +258,7 @@ impl Merge {
         mut chunks: BTreeMap<i32, Result<Chunk, String>>,
     ) -> Vec<Opened> {
         let Selection { is_backward, is_committed, limit, .. } = self.selection;
-        let wanted = if self.selection.filter.is_some() { i64::MAX } else { limit as i64 + 1 };
+        let wanted = if self.selection.is_search() { i64::MAX } else { (limit + LOOKAHEAD) as i64 + 1 };
         let (mut decompressor, mut opened_bytes, mut all) = (Decompressor::new(), 0, Vec::new());
         for read in &plan.reads {
             let (Some(lane), Some(chunk)) =
@@ -270,69 +306,95 @@ impl Merge {
     }
 
     fn absorb_partition(&mut self, opened: &Opened, decoders: &Decoders) {
-        let Selection { is_backward, limit, field_bytes, .. } = self.selection;
-        let partition = opened.partition;
+        let (partition, field_bytes) = (opened.partition, self.selection.field_bytes);
         let Some(lane) = self.lanes.get(&partition).filter(|lane| !lane.is_closed) else { return };
-        let range = lane.position.min(opened.reach)..lane.position.max(opened.reach);
+        let (range, mut time) = (lane.position.min(opened.reach)..lane.position.max(opened.reach), lane.time);
+        let matches = self.find_matches(opened, &range, decoders);
+        // The times of the last batches show how far a search has come, whether or not they have a match.
+        let last = opened.batches.iter().rev().filter_map(|(batch, _)| batch.header).take(LOOKAHEAD);
+        let reached =
+            last.flat_map(|it| [it.base_timestamp, it.max_timestamp]).map(|it| self.directed(it)).min();
+        let times: Vec<i64> = matches.iter().map(|it| self.directed(it.timestamp())).collect();
+        for (at, found) in matches.iter().enumerate() {
+            let following = times[at + 1..].iter().take(LOOKAHEAD).filter(|later| **later >= time);
+            time = time.max(following.fold(times[at], |least, later| least.min(*later)));
+            let has_room = match found {
+                Match::Record(batch, record) => {
+                    let row = || RecordRow::of(partition, batch, record, field_bytes, decoders);
+                    self.offer(partition, time, (record.offset, record.offset + 1), row)
+                }
+                Match::Unreadable(batch, why) => {
+                    let span = (batch.first.max(range.start), batch.next.min(range.end));
+                    self.offer(partition, time, span, || RecordRow::unreadable(partition, batch, why))
+                }
+            };
+            if !has_room {
+                return;
+            }
+        }
+        if let Some(lane) = self.lanes.get_mut(&partition) {
+            lane.position = opened.reach;
+            lane.time = time.max(reached.unwrap_or(time));
+        }
+    }
+
+    /// Returns the matches in `range`, in reading order. If it stops early, it has found more than fit on a page.
+    fn find_matches<'a>(
+        &mut self,
+        opened: &'a Opened,
+        range: &Range<i64>,
+        decoders: &Decoders,
+    ) -> Vec<Match<'a>> {
+        let Selection { is_backward, limit, filter, period, .. } = &self.selection;
+        let (wanted, mut all) = (limit + 1 + LOOKAHEAD, Vec::new());
         for (batch, body) in &opened.batches {
+            if all.len() >= wanted {
+                break;
+            }
             let (header, body) = match body {
                 Ok(records) => records,
                 Err(why) => {
                     // It is shown in a search too, because it may hold a match.
-                    let row = RecordRow::unreadable(partition, batch, why);
-                    let span = (batch.first.max(range.start), batch.next.min(range.end));
-                    if self.offer(partition, row.timestamp, span, || row) {
-                        continue;
-                    }
-                    return;
+                    all.push(Match::Unreadable(batch, why));
+                    continue;
                 }
             };
-            // One more than fits on a page, so that the page's end is found.
             let mut matches = VecDeque::new();
             for record in
                 RecordIter::new(header, body).flatten().filter(|record| range.contains(&record.offset))
             {
                 self.scanned += 1;
-                if let Some(filter) = &self.selection.filter
-                    && !filter.matches(&record, decoders, &mut self.undecoded)
+                if period.as_ref().is_some_and(|period| !period.contains(&record.timestamp))
+                    || filter
+                        .as_ref()
+                        .is_some_and(|filter| !filter.matches(&record, decoders, &mut self.undecoded))
                 {
                     continue;
                 }
                 self.matched += 1;
-                matches.push_back(record);
-                if matches.len() > limit + 1 {
+                matches.push_back(Match::Record(batch, record));
+                if matches.len() > wanted {
                     matches.pop_front();
-                } else if matches.len() > limit && !is_backward {
+                } else if matches.len() == wanted && !is_backward {
                     break;
                 }
             }
-            while let Some(record) = if is_backward { matches.pop_back() } else { matches.pop_front() } {
-                let row = || RecordRow::of(partition, batch, &record, field_bytes, decoders);
-                if !self.offer(partition, record.timestamp, (record.offset, record.offset + 1), row) {
-                    return;
-                }
-            }
-            let time = self.directed(header.max_timestamp);
-            self.lanes.entry(partition).and_modify(|lane| lane.time = lane.time.max(time));
+            if *is_backward { all.extend(matches.into_iter().rev()) } else { all.extend(matches) }
         }
-        self.lanes.entry(partition).and_modify(|lane| lane.position = opened.reach);
+        all
     }
 
-    /// Offers a partition's next match, which occupies the offsets `first..next`. Returns whether the partition
+    /// Offers a partition's next match, which is ranked by the directed `time` and occupies the offsets `first..next`. Returns whether the partition
     /// may offer another.
     fn offer(
         &mut self,
         partition: i32,
-        timestamp: i64,
+        time: i64,
         (first, next): (i64, i64),
         row: impl FnOnce() -> RecordRow,
     ) -> bool {
         let before = if self.selection.is_backward { next } else { first };
-        let mut rank = (self.directed(timestamp), self.directed(partition.into()), self.directed(first));
-        if let Some(lane) = self.lanes.get_mut(&partition) {
-            lane.time = lane.time.max(rank.0);
-            rank.0 = lane.time;
-        }
+        let rank = (time, self.directed(partition.into()), self.directed(first));
         if !self.admits(rank) {
             self.close(partition, before, rank);
             return false;

@@ -39,6 +39,10 @@ pub(super) struct RecordsQuery {
     /// Whether to hide aborted records and stop at the last stable offset, like a `read_committed` consumer.
     read_committed: bool,
     search: Option<RecordSearch>,
+    /// Only records with this timestamp or a later one, in milliseconds since 1970.
+    start_ms: Option<i64>,
+    /// Only records with an earlier timestamp. Timestamps need not ascend, so the rest of the log is searched too.
+    end_ms: Option<i64>,
     /// The maximum number of records: 50 by default, at most 500. A page also ends at about 4 MiB.
     limit: Option<usize>,
     /// The size at which a key, a value and the headers are each truncated: 2 KiB by default, at most 8 MiB.
@@ -95,16 +99,24 @@ pub(super) async fn page(
     let until = query.until.map(|cursor| parse_cursor(&cursor, log.id)).transpose()?;
     let is_backward =
         query.direction.map_or(from.others == Origin::Latest, |to| to == ReadDirection::Backward);
-    let time_limit = if filter.is_some() { SEARCH_STEP } else { PAGE_TIME_LIMIT };
+    let period = query
+        .start_ms
+        .or(query.end_ms)
+        .map(|_| query.start_ms.unwrap_or(i64::MIN)..query.end_ms.unwrap_or(i64::MAX));
+    if period.as_ref().is_some_and(|period| period.is_empty()) {
+        return Err(ApiError::bad_request("the end time must be after the start time"));
+    }
     let selection = Selection {
         is_backward,
         is_committed: query.read_committed,
         filter,
+        period,
         limit: query.limit.unwrap_or(50).clamp(1, MAX_RECORDS),
         field_bytes: query.max_bytes.unwrap_or(DEFAULT_FIELD_BYTES).min(MAX_FIELD_BYTES),
         page_bytes: MAX_PAGE_BYTES,
         decodes: true,
     };
+    let time_limit = if selection.is_search() { SEARCH_STEP } else { PAGE_TIME_LIMIT };
     let page = read(&call, &log, PageRequest { selection, from, until, time_limit }).await?;
     let (older, newer) = if is_backward { (&page.end, &page.start) } else { (&page.start, &page.end) };
     Ok(RecordsPage {

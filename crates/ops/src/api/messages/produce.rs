@@ -1,5 +1,7 @@
 //! Produces one record: a new one, or an exact copy of a record in a log.
 
+mod admission;
+
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -7,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use ottla_client::{Producer, ProducerError, ToSend};
 use ottla_protocol::ErrorCode;
-use ottla_records::Header;
+use ottla_records::{BatchBuilder, Header, NewRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -17,7 +19,6 @@ use super::read::{PageRequest, Positions, read};
 use super::record::TransactionOutcome;
 use super::{Origin, RecordsPath};
 use crate::api::command::quote;
-use crate::api::topics::REMOTE_LOG_METADATA;
 use crate::api::{ApiError, Call, Change, authorized};
 use crate::cluster_client::properties;
 
@@ -60,6 +61,8 @@ struct RecordInput {
     subject: Option<String>,
     /// The version of the subject. By default, the latest.
     version: Option<i32>,
+    /// The message of a Protobuf schema. By default, the first.
+    message: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -140,7 +143,7 @@ pub(super) async fn produce(
     }
     let record = Outgoing { topic: path.topic, partition: request.partition, key, value, headers };
     let source = record.printed();
-    send(&call, record, source).await
+    send(call, record, source).await
 }
 
 pub(super) async fn resend(
@@ -154,6 +157,7 @@ pub(super) async fn resend(
         is_backward: false,
         is_committed: false,
         filter: None,
+        period: None,
         limit: 1,
         field_bytes: MAX_RESEND_BYTES,
         page_bytes: MAX_RESEND_BYTES,
@@ -203,24 +207,28 @@ pub(super) async fn resend(
         let consume = consume.option("-o", offset).flag("-c 1 -e -J -X isolation.level=read_uncommitted");
         format!("{consume} | jq -c '{{key, payload, headers}}'")
     };
-    send(&call, record, source).await
+    send(call, record, source).await
 }
 
 /// Sends the record unless this is a dry run. `source` is a command that prints it for `ottla produce -J`.
-async fn send(call: &Call, record: Outgoing, source: String) -> Result<Change<ProducedRecord>, ApiError> {
-    // Brokers reject records for the other internal topics themselves.
-    if record.topic == REMOTE_LOG_METADATA {
-        return Err(ApiError::bad_request(format!(
-            "{REMOTE_LOG_METADATA} is an internal topic: only the brokers write to it"
-        )));
-    }
+async fn send(call: Call, record: Outgoing, source: String) -> Result<Change<ProducedRecord>, ApiError> {
     let cluster = call.brokers().await?;
     // This also keeps the producer from creating the topic.
-    TopicLog::find(cluster.clone(), &record.topic, record.partition).await?;
+    let log = TopicLog::find(cluster.clone(), &record.topic, record.partition).await?;
+    if log.is_internal {
+        return Err(ApiError::bad_request(format!(
+            "{} is an internal topic: only the brokers write to it",
+            log.name
+        )));
+    }
+    let call = call.pinned((log.id, &record.key, &record.value))?;
     if let Some(topic) = authorized::denied_topic(&cluster, &[&record.topic], authorized::WRITE).await? {
         let why =
             format!("you are not authorized to produce to {topic}: that needs the Write ACL on the topic");
         return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+    }
+    if call.dry_run {
+        admission::check(&call, &cluster, &record).await?;
     }
     let mut command = call.command("ottla produce").await?.option("-t", &record.topic).flag("-J");
     if let Some(partition) = record.partition {
@@ -246,8 +254,7 @@ async fn send(call: &Call, record: Outgoing, source: String) -> Result<Change<Pr
             .with("max.request.size", MAX_REQUEST_SIZE)
             .with("buffer.memory", MAX_REQUEST_SIZE);
         let producer = Producer::new(cluster, &settings).await.map_err(not_produced)?;
-        let headers: Vec<Header<'_>> =
-            record.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
+        let headers = record.headers();
         let to_send = ToSend {
             topic: &record.topic,
             partition: record.partition,
@@ -280,11 +287,11 @@ fn not_produced(error: ProducerError) -> ApiError {
 }
 
 async fn encode(call: &Call, part: &str, input: Option<RecordInput>) -> Result<Option<Vec<u8>>, ApiError> {
-    let Some(RecordInput { format, data, subject, version }) = input else { return Ok(None) };
+    let Some(RecordInput { format, data, subject, version, message }) = input else { return Ok(None) };
     let bytes = match (format, subject) {
         (InputFormat::Schema, Some(subject)) => {
             crate::api::schemas::check_readable(call, &subject).await?;
-            call.registry()?.encode(&subject, version, &data).await
+            call.registry()?.encode(&subject, version, message, &data).await
         }
         _ => to_bytes(format, &data).map_err(ApiError::bad_request),
     };
@@ -332,6 +339,20 @@ impl Outgoing {
         let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers: usize = self.headers.iter().map(|(key, value)| key.len() + size(value)).sum();
         size(&self.key) + size(&self.value) + headers
+    }
+
+    fn headers(&self) -> Vec<Header<'_>> {
+        self.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect()
+    }
+
+    /// Returns the size of a batch that has only this record.
+    fn batch_size(&self) -> usize {
+        let (mut batch, headers) = (BatchBuilder::new(0), self.headers());
+        batch.append(&NewRecord {
+            headers: &headers,
+            ..NewRecord::new(0, self.key.as_deref(), self.value.as_deref())
+        });
+        batch.build().len()
     }
 
     /// Returns a command that prints the record in the format of `ottla produce -J`.

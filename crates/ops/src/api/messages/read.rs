@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ottla_client::TopicPartition;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
@@ -118,7 +119,15 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
             _ => None,
         })
         .collect();
-    let (extents, mut times) = tokio::join!(log.extents(), log.offsets(times, false));
+    let start_ms = selection.period.as_ref().map(|period| period.start).filter(|start| *start >= 0);
+    let starts = log.leaders.keys().filter_map(|partition| Some((*partition, start_ms?))).collect();
+    let (mut extents, mut times, starts) =
+        tokio::join!(log.extents(), log.offsets(times, false), log.offsets(starts, false));
+    for (partition, start) in starts {
+        extents
+            .entry(partition)
+            .and_modify(|extent| *extent = extent.clone().and_then(|it| Ok(it.starting_at(start?))));
+    }
     let mut page = Page {
         rows: Vec::new(),
         start: Positions::all(Origin::Earliest),
@@ -214,6 +223,29 @@ pub(super) async fn read(call: &Call, log: &TopicLog, request: PageRequest) -> R
     (page.scanned, page.matched, page.undecoded) = (merge.scanned, merge.matched, merge.undecoded);
     page.rows = merge.into_rows();
     Ok(page)
+}
+
+/// Returns whether a consumer at `offset` has a record ahead of it, or an open transaction. `None` if that cannot be read.
+pub(in crate::api) async fn has_record_from(call: &Call, at: &TopicPartition, offset: i64) -> Option<bool> {
+    let log = TopicLog::find(call.brokers().await.ok()?, &at.topic, Some(at.partition)).await.ok()?;
+    let selection = Selection {
+        is_backward: false,
+        is_committed: true,
+        filter: None,
+        period: None,
+        limit: 1,
+        field_bytes: 0,
+        page_bytes: 0,
+        decodes: false,
+    };
+    let request = PageRequest {
+        selection,
+        from: Positions::all(Origin::Offset(offset)),
+        until: None,
+        time_limit: GIVE_UP_AFTER,
+    };
+    let page = read(call, &log, request).await.ok().filter(|page| page.troubles.is_empty())?;
+    Some(!page.rows.is_empty() || page.remaining + page.unstable > 0)
 }
 
 async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {

@@ -103,6 +103,7 @@ pub(super) async fn messages(call: Call, parameters: MessagesParameters) -> Resu
         is_backward,
         is_committed: false,
         filter: parameters.contains.as_deref().map(Filter::containing),
+        period: None,
         limit: parameters.limit.unwrap_or(50).clamp(1, MAX_RECORDS) as usize,
         field_bytes: MAX_FIELD_BYTES,
         page_bytes: MAX_RESPONSE_BYTES,

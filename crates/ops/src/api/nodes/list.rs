@@ -6,21 +6,20 @@ use std::time::Duration;
 use hyper::StatusCode;
 use ottla_base::sort::StableSort;
 use ottla_client::overview::View;
+use ottla_client::overview::reports;
 use ottla_client::{Cluster, TaskSet};
 use ottla_metadata::features::MetadataVersion;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::{
-    ApiVersionsRequest, DescribeConfigsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    MetadataResponse,
+    ApiVersionsRequest, DescribeQuorumRequest, DescribeQuorumResponse, MetadataResponse,
 };
-use ottla_status::report::{NodeReport, ScrubReport};
+use ottla_status::report::{MissingNode, NodeReport, ScrubReport};
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::check_code;
 use super::log_dirs::{self, LogDir};
 use crate::api::{ApiError, Call, Empty};
-use crate::node_report::{self, MissingNode};
 
 /// The time limit for the quorum and for each node. One that is down must not delay the others.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -152,7 +151,7 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<NodeList, ApiError> {
     if quorum.as_ref().is_err_and(|error| error.status == StatusCode::GATEWAY_TIMEOUT) {
         call.caller.client_handle.forget().await;
     }
-    let view = View::of(&described, &metadata, quorum.as_ref().ok(), &DescribeConfigsResponse::default());
+    let view = View::of(&described, &metadata, quorum.as_ref().ok());
     let mut nodes = rows(&view, quorum.as_ref().ok(), &status.voters, is_controller_view);
     for (id, report, dirs) in probes {
         let Some(row) = nodes.get_mut(&id) else { continue };
@@ -189,7 +188,7 @@ async fn probe(
         let dirs = timeout(NODE_TIMEOUT, log_dirs::fetch(&cluster, id, 0)).await;
         Some(dirs.unwrap_or_else(|_| Err(timed_out("the broker"))))
     };
-    let (report, dirs) = tokio::join!(node_report::fetch::<NodeReport>(&cluster, id), dirs);
+    let (report, dirs) = tokio::join!(reports::fetch::<NodeReport>(&cluster, id), dirs);
     (id, report, dirs)
 }
 
@@ -402,8 +401,7 @@ mod tests {
             ..Default::default()
         });
         let described = DescribeClusterResponse { brokers: brokers.collect(), ..Default::default() };
-        let view =
-            View::of(&described, &MetadataResponse::default(), quorum, &DescribeConfigsResponse::default());
+        let view = View::of(&described, &MetadataResponse::default(), quorum);
         let rows = rows(&view, quorum, &[1, 2], of_controllers).into_values();
         rows.map(|row| (row.id, row.is_broker, row.is_controller, row.state)).collect()
     }

@@ -8,12 +8,12 @@ use ottla_admin::Admin;
 use ottla_admin::moves::{Goal, Load, Move, Plan};
 use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_client::Cluster;
+use ottla_client::overview::fetch_min_isr;
 use serde::{Deserialize, Serialize};
 
 use super::runs::{Run, Warnings};
 use super::worker::{self, Connector};
 use super::{ALTER, ALTER_CONFIGS, DESCRIBE, authorize};
-use crate::api::overview::fetch_min_isr;
 use crate::api::{ApiError, Call, Change, Command, Empty};
 
 const MAX_LISTED_MOVES: usize = 1_000;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ottla_admin::{Admin, ConfigResourceType, moves};
+use ottla_admin::{Admin, moves};
 use ottla_client::{Cluster, TaskSet, TopicPartition};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -18,8 +18,6 @@ use crate::api::{ApiError, Call, Change, Command, Empty};
 const MAX_LISTED_PARTITIONS: usize = 200;
 /// The time limit for each step of the status, which must stay available while nodes are down.
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
-/// The `ConfigSource` of a key that is set for one broker at run time.
-const DYNAMIC_BROKER_CONFIG: i8 = 2;
 
 /// The reassignments in progress.
 #[derive(Debug, Serialize)]
@@ -33,6 +31,8 @@ pub(super) struct ReassignmentStatus {
     partitions: Vec<MovingPartition>,
     /// Whether replication throttles are set although nothing is moving, as after an interrupted run.
     has_leftover_throttles: bool,
+    /// The lowest replication throttle of any broker, in bytes per second. Null during this node's own run.
+    throttle: Option<i64>,
     /// The error, if the reassignments or the throttles could not be listed.
     error: Option<String>,
 }
@@ -73,21 +73,33 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<ReassignmentStatus, ApiE
     authorize(&cluster, &[DESCRIBE]).await?;
     let last = call.shared.runs.last();
     let active = last.clone().filter(|run| run.is_active());
-    let listed = timeout(STEP_TIMEOUT, async {
-        let partitions = ongoing(&cluster).await?;
-        let is_idle = partitions.is_empty() && active.is_none();
-        let is_left = is_idle && is_throttled(&cluster, call.shared.node.status().node_id).await?;
-        Ok::<_, ApiError>((partitions, is_left))
-    });
-    let (mut partitions, has_leftover_throttles, error) = match listed.await {
-        Ok(Ok((partitions, is_left))) => (partitions, is_left, None),
-        Ok(Err(error)) => (Vec::new(), false, Some(error.why)),
-        Err(_) => {
-            // A request that waits for a controller blocks its connection.
-            call.caller.client_handle.forget().await;
-            (Vec::new(), false, Some("timed out waiting for the active controller".to_owned()))
-        }
+    let listed = timeout(STEP_TIMEOUT, ongoing(&cluster)).await;
+    if listed.is_err() {
+        // A request that waits for a controller blocks its connection.
+        call.caller.client_handle.forget().await;
+    }
+    let late = |what: &str| format!("timed out waiting for {what}");
+    let (mut partitions, mut error) = match listed {
+        Ok(Ok(partitions)) => (partitions, None),
+        Ok(Err(error)) => (Vec::new(), Some(error.why)),
+        Err(_) => (Vec::new(), Some(late("the active controller"))),
     };
+    let (mut throttle, mut has_leftover_throttles) = (None, false);
+    if error.is_none() && active.is_none() {
+        let found = timeout(STEP_TIMEOUT, async {
+            throttle = moves::throttle_rate(&cluster).await?;
+            // This reads the configurations of all topics.
+            has_leftover_throttles =
+                throttle.is_some() && partitions.is_empty() && moves::is_throttled(&cluster).await?;
+            Ok(())
+        });
+        // The moves are still worth showing while a broker does not respond.
+        error = found
+            .await
+            .unwrap_or_else(|_| Err(late("the brokers' throttles")))
+            .err()
+            .filter(|_| partitions.is_empty());
+    }
     let all = partitions.len();
     partitions.truncate(MAX_LISTED_PARTITIONS);
     let sizes = replica_sizes(&cluster, &partitions).await;
@@ -101,6 +113,7 @@ pub(super) async fn get(call: Call, _: Empty) -> Result<ReassignmentStatus, ApiE
         all,
         partitions,
         has_leftover_throttles,
+        throttle,
         error,
     })
 }
@@ -154,21 +167,6 @@ async fn replica_sizes(
     sizes
 }
 
-/// Returns whether a run has left throttles. A run limits every broker, so the configurations of all topics are read
-/// only if broker `own` has a limit.
-async fn is_throttled(cluster: &Cluster, own: i32) -> Result<bool, ApiError> {
-    let (admin, keys) = (Admin::new(cluster), ["leader.replication.throttled.rate"]);
-    let configs =
-        match admin.describe_configs(ConfigResourceType::Broker, &own.to_string(), Some(&keys)).await {
-            Err(error) if error.rejection().is_some() => Vec::new(),
-            configs => configs?,
-        };
-    if !configs.iter().any(|config| config.config_source == DYNAMIC_BROKER_CONFIG) {
-        return Ok(false);
-    }
-    moves::is_throttled(cluster).await.map_err(|why| ApiError::new(StatusCode::BAD_GATEWAY, why))
-}
-
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -201,7 +199,8 @@ pub(super) async fn cancel(
         if moving.is_empty() {
             return Err(ApiError::new(StatusCode::CONFLICT, "no partition is being reassigned"));
         }
-        let command = cancel_command(&call, &reassignment_json(&moving)).await?;
+        let json = reassignment_json(&moving);
+        let (command, call) = (cancel_command(&call, &json).await?, call.pinned(&json)?);
         let undo = Undo::Cancel(moving.iter().map(MovingPartition::name).collect());
         let warnings = apply(&call, &cluster, undo).await?;
         return Ok(call.change(

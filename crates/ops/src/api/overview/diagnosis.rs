@@ -1,25 +1,24 @@
 //! The `/api/problems` route. It does not fail when the cluster does, because it is needed most during an outage.
 
 use std::cmp::Reverse;
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use hyper::StatusCode;
-use ottla_base::sort::StableSort;
-use ottla_status::report::NodeReport;
+use ottla_base::sort::{CollectBTree, StableSort};
+use ottla_client::overview::{Health, Survey};
+use ottla_status::problem::{ClusterProblem, FaultTolerance, ProblemDetails, Unchecked};
+use ottla_status::report::{DiskLevel, EndedRepair, MissingNode, NodeReport};
 use serde::Serialize;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
-use super::facts::Facts;
-use super::problems::{self, ClusterProblem, MAX_NAMED, ProblemDetails};
-use super::tolerance::FaultTolerance;
+use super::groups::{self, MAX_NAMED};
 use crate::api::topics::is_internal;
 use crate::api::{ApiError, Call, Empty};
-use crate::node_report::MissingNode;
-use crate::offset_metrics::{GroupLag, LagPoint, OffsetSnapshot};
+use crate::offset_metrics::OffsetSnapshot;
 
-/// Shorter than the route's timeout.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(9);
+/// A disk that fills within this time is reported before it is low.
+const FILLING_SECONDS: u64 = 6 * 3_600;
+const MAX_REPAIRS: usize = 100;
 
 /// The cluster's problems, fault tolerance and key figures, as far as the user may describe them.
 #[derive(Debug, Serialize)]
@@ -28,6 +27,10 @@ pub(super) struct Diagnosis {
     cluster_id: String,
     /// Whether this node is only a controller, which has no data about brokers, partitions or groups.
     is_controller_only: bool,
+    /// The verdict of `ottla health`: `healthy`, `degraded`, `down` or `unreachable`. Groups do not affect it.
+    health: &'static str,
+    /// What the verdict does not cover.
+    unchecked: Vec<Unchecked>,
     /// Worst first.
     problems: Vec<ClusterProblem>,
     /// Null if the cluster could not be queried, like `figures`.
@@ -37,6 +40,8 @@ pub(super) struct Diagnosis {
     lag: Option<ClusterLag>,
     /// The nodes whose disks, warnings and traffic are unknown.
     missing: Vec<MissingNode>,
+    /// The last repairs of damaged replicas, the newest first.
+    repairs: Vec<EndedRepair>,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,7 +50,8 @@ struct ClusterFigures {
     brokers: usize,
     brokers_up: usize,
     voters: usize,
-    voters_up: usize,
+    /// Null if the quorum could not be described.
+    voters_up: Option<usize>,
     /// The active controller.
     leader: Option<i32>,
     /// Without internal topics, like `partitions`.
@@ -81,66 +87,87 @@ struct LaggingGroup {
 }
 
 pub(super) async fn get(call: Call, _: Empty) -> Result<Diagnosis, ApiError> {
-    let (own, sampler) = (call.shared.node.status(), &call.caller.lag_sampler);
-    let facts = async {
-        let facts = async { Facts::fetch(&call, &call.cluster().await?, &own).await };
-        match timeout(QUERY_TIMEOUT, facts).await {
-            Ok(facts) => facts.map_err(|error| error.why),
-            Err(_) => Err("timed out waiting for the cluster".to_owned()),
-        }
+    let own = call.shared.node.status();
+    let of_groups = async {
+        let snapshot = if own.is_broker { call.caller.lag_sampler.recent().await } else { None }?;
+        Some((ClusterLag::of(&snapshot), groups::problems(&call, &snapshot).await))
     };
-    let (facts, snapshot) =
-        tokio::join!(facts, async { if own.is_broker { sampler.recent().await } else { None } });
+    let (survey, of_groups) = tokio::join!(super::survey(&call), of_groups);
+    let (lag, of_groups) = of_groups.unzip();
     let mut diagnosis = Diagnosis {
         cluster_id: own.cluster_id,
         is_controller_only: !own.is_broker,
+        health: Health::Unreachable.as_str(),
+        unchecked: Vec::new(),
         problems: Vec::new(),
         tolerance: None,
         figures: None,
-        lag: snapshot.as_deref().map(ClusterLag::of),
+        lag,
         missing: Vec::new(),
+        repairs: Vec::new(),
     };
-    let facts = match facts {
-        Ok(facts) => facts,
+    let survey = match survey {
+        Ok(survey) => survey,
         Err(error) => {
-            call.caller.client_handle.forget().await;
-            diagnosis.problems.push(ProblemDetails::ClusterUnavailable { node: own.node_id, error }.rated());
+            diagnosis
+                .problems
+                .push(ProblemDetails::ClusterUnavailable { node: own.node_id, error: error.why }.rated());
             return Ok(diagnosis);
         }
     };
     // The rules visit every partition several times.
     let evaluation = spawn_blocking(move || {
-        let lags = snapshot.iter().flat_map(|snapshot| snapshot.group_lags());
-        let lags: Vec<_> = lags.filter(|(_, lag)| lag.records > 0).collect();
-        let growing = call.caller.lag_sampler.with_history(|history| {
-            // The history may be newer than the snapshot, and the lag must match its growth.
-            let growing = lags.into_iter().filter_map(|(id, lag)| {
-                let LagPoint { records, seconds, .. } = history.latest(id)?;
-                Some((id, GroupLag { records, seconds, ..lag }, history.growth(id)?))
-            });
-            growing.collect()
-        });
-        diagnosis.problems = problems::find(&facts, growing);
-        diagnosis.tolerance = Some(FaultTolerance::of(&facts));
-        diagnosis.figures = Some(ClusterFigures::of(&facts));
-        diagnosis.missing = facts.reports.into_values().filter_map(Result::err).collect();
+        diagnosis.problems = survey.findings();
+        diagnosis.health = Health::of(&diagnosis.problems).as_str();
+        diagnosis.unchecked = survey.unchecked();
+        let others = of_groups.into_iter().flatten().chain(notices(&survey));
+        diagnosis.problems.extend(others.map(ProblemDetails::rated));
+        diagnosis.problems.stable_sort_by_key(|problem| problem.severity);
+        diagnosis.tolerance = Some(survey.tolerance());
+        diagnosis.figures = Some(ClusterFigures::of(&survey));
+        diagnosis.repairs = survey.repairs().into_iter().take(MAX_REPAIRS).cloned().collect();
+        diagnosis.missing = survey.reports.into_values().filter_map(Result::err).collect();
         diagnosis
     });
     evaluation.await.map_err(|_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "this node is shutting down"))
 }
 
+/// Returns what the nodes report besides the cluster's problems.
+fn notices(survey: &Survey) -> Vec<ProblemDetails> {
+    let mut all = Vec::new();
+    for (node, report) in survey.node_reports() {
+        let filling = report.disks.iter().filter(|disk| {
+            disk.level == DiskLevel::Ok
+                && disk.full_in_seconds.is_some_and(|seconds| seconds < FILLING_SECONDS)
+        });
+        all.extend(filling.cloned().map(|disk| ProblemDetails::DiskSpace { node, disk }));
+        let texts = report
+            .obstacles
+            .iter()
+            .chain(&report.other_notices)
+            .filter(|text| !report.refusals.contains(text));
+        all.extend(texts.take(MAX_NAMED).cloned().map(|text| ProblemDetails::NodeNotice { node, text }));
+    }
+    let versions: BTreeSet<String> =
+        survey.node_reports().map(|(_, report)| report.version.clone()).collect_btree();
+    if versions.len() > 1 {
+        all.push(ProblemDetails::MixedVersions { versions: versions.into_iter().collect() });
+    }
+    all
+}
+
 impl ClusterFigures {
-    fn of(facts: &Facts) -> ClusterFigures {
-        let topics = || facts.topics.iter().filter(|topic| !is_internal(topic));
-        let up = || facts.brokers.values().filter(|broker| !broker.is_down);
+    fn of(survey: &Survey) -> ClusterFigures {
+        let topics = || survey.metadata.iter().filter(|topic| !is_internal(topic));
+        let up = || survey.known_brokers().iter().filter(|broker| !broker.fenced);
         let sum =
-            |rate: fn(&NodeReport) -> f64| facts.reports.values().flatten().map(rate).reduce(|a, b| a + b);
+            |rate: fn(&NodeReport) -> f64| survey.reports.values().flatten().map(rate).reduce(|a, b| a + b);
         ClusterFigures {
-            brokers: facts.brokers.len(),
+            brokers: survey.known_brokers().len(),
             brokers_up: up().count(),
-            voters: facts.quorum.voters.len(),
-            voters_up: facts.quorum.up().count(),
-            leader: facts.quorum.spare().and(facts.quorum.leader),
+            voters: survey.voters.ids.len(),
+            voters_up: survey.quorum.is_some().then(|| survey.voters.up().count()),
+            leader: survey.voters.spare().and(survey.voters.leader),
             topics: topics().count(),
             partitions: topics().map(|topic| topic.partitions.len()).sum(),
             bootstrap_servers: up().take(3).map(|broker| broker.address.clone()).collect(),
@@ -164,5 +191,28 @@ impl ClusterLag {
             });
         let records = lags.iter().fold(0, |sum: i64, (_, lag)| sum.saturating_add(lag.records));
         ClusterLag { groups: lags.len(), records, slowest: slowest.collect() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_status::report::NodeDisk;
+
+    use super::*;
+
+    #[test]
+    fn filling_disks_warnings_and_mixed_versions_are_notices() {
+        let disk = |seconds| {
+            let mut disk = NodeDisk::default();
+            disk.full_in_seconds = Some(seconds);
+            disk
+        };
+        let (mut survey, mut report) = (Survey::default(), NodeReport::default());
+        report.disks = vec![disk(86_400), disk(60)];
+        report.other_notices = vec!["t-0 is not compacted".to_owned()];
+        report.version = "2".to_owned();
+        survey.reports = [(1, Ok(report)), (2, Ok(NodeReport::default()))].into();
+        let all: Vec<_> = notices(&survey).into_iter().map(ProblemDetails::rated).collect();
+        assert_eq!((all.len(), Health::of(&all)), (3, Health::Healthy));
     }
 }

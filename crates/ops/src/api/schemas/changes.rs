@@ -72,6 +72,8 @@ pub(super) struct NewSchema {
 pub(super) struct SchemaRegistration {
     /// The version that the schema was checked against, or null for a new subject.
     previous_version: Option<i32>,
+    /// The version that already has this schema. Registering it again adds none.
+    existing_version: Option<i32>,
     /// Whether the registry could not check compatibility in this dry run. It checks when the schema is registered.
     is_unchecked: bool,
     /// The schema's ID. Null in a dry run.
@@ -87,8 +89,17 @@ pub(super) async fn register(
     struct Registered {
         id: i32,
     }
+    #[derive(Deserialize)]
+    struct Existing {
+        version: i32,
+    }
     let registry = call.registry()?;
     let client = &registry.client;
+    if subject.trim() != subject || subject.contains(char::is_control) {
+        return Err(ApiError::bad_request(
+            "the subject has a control character, or starts or ends with a space: remove it",
+        ));
+    }
     let path = subject_path("subjects", &subject)?;
     // A reference would reveal a schema that the user may not see.
     let referenced: Vec<&str> = references.iter().map(|reference| &*reference.subject).collect();
@@ -100,13 +111,21 @@ pub(super) async fn register(
     let format = Format::from(format);
     let source = SchemaSource::new(format, schema, references.into_iter().map(Into::into).collect());
     let body = json!(source).to_string();
-    if let Some(problem) = registry.problem(source, &subject).await? {
+    if let Some(problem) = registry.compiled(source, &subject).await?.err() {
         return Err(ApiError::bad_request(format!("the {format} schema is invalid: {problem}")));
     }
     let previous_version = client.versions(&subject, false).await?.last().copied();
+    let call = call.pinned(previous_version)?;
+    check_writable(client, &subject).await?;
+    let mut existing_version = None;
+    if previous_version.is_some() {
+        // Not every registry can look a schema up, and the registration does not depend on it.
+        existing_version =
+            client.send::<Existing>("POST", &path, Some(body.clone())).await.ok().map(|it| it.version);
+    }
     let mut is_unchecked = false;
-    // In the real run the registry checks for itself, and also accepts a schema that the subject already has.
-    if previous_version.is_some() && call.dry_run {
+    // In the real run the registry checks for itself.
+    if previous_version.is_some() && existing_version.is_none() && call.dry_run {
         match check_compatible(client, &subject, &body).await {
             // Apicurio ignores references in this request, and so rejects a schema that compiled above.
             Err(error) if has_references && error.status == StatusCode::BAD_REQUEST => is_unchecked = true,
@@ -115,7 +134,43 @@ pub(super) async fn register(
     }
     let request = Request { method: "POST", target: format!("{path}/versions"), body: Some(body) };
     let id = request.send::<Registered>(&call, client).await?.map(|registered| registered.id);
-    Ok(call.change(request.command(&registry), SchemaRegistration { previous_version, is_unchecked, id }))
+    Ok(call.change(
+        request.command(&registry),
+        SchemaRegistration { previous_version, existing_version, is_unchecked, id },
+    ))
+}
+
+/// Fails if the registry is known to reject changes of the subject. If it does not report its mode, the change itself shows that.
+async fn check_writable(client: &RegistryClient, subject: &str) -> Result<(), ApiError> {
+    #[derive(Deserialize)]
+    struct Mode {
+        mode: String,
+    }
+    match client.get(&format!("{}?defaultToGlobal=true", subject_path("mode", subject)?)).await {
+        Ok(Mode { mode }) if mode.starts_with("READONLY") => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!("the subject {subject} is read-only: change its mode to READWRITE first"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if other schemas are known to refer to one of these versions, which the registry then refuses to delete.
+async fn check_unreferenced(
+    client: &RegistryClient,
+    subject: &str,
+    versions: &[i32],
+) -> Result<(), ApiError> {
+    for version in versions {
+        let target = format!("{}/versions/{version}/referencedby", subject_path("subjects", subject)?);
+        if let Some(id) = client.get::<Vec<i32>>(&target).await.unwrap_or_default().first() {
+            let why = format!(
+                "version {version} of {subject} cannot be deleted, because the schema with ID {id} refers to it: delete that schema first"
+            );
+            return Err(ApiError::new(StatusCode::CONFLICT, why));
+        }
+    }
+    Ok(())
 }
 
 /// Checks a schema against the latest version, or against every version if the subject's level is transitive. Each takes a
@@ -180,6 +235,8 @@ pub(super) async fn set_compatibility(
     Access::to_subjects(&call, [&*subject]).await?.check_change(&subject)?;
     versions(client, &subject).await?;
     let previous = compatibility(client, &subject).await?;
+    let call = call.pinned(&previous)?;
+    check_writable(client, &subject).await?;
     let body = Some(json!({ "compatibility": level }).to_string());
     let request = Request { method: "PUT", target: subject_path("config", &subject)?, body };
     request.send::<IgnoredAny>(&call, client).await?;
@@ -216,6 +273,11 @@ pub(super) async fn delete(
         }
         versions = vec![version];
         target += &format!("/versions/{version}");
+    }
+    let call = call.pinned(&versions)?;
+    if call.dry_run {
+        check_writable(client, &subject).await?;
+        check_unreferenced(client, &subject, &versions).await?;
     }
     let request = Request { method: "DELETE", target, body: None };
     request.send::<IgnoredAny>(&call, client).await?;

@@ -137,6 +137,11 @@ impl ScramPasswordRequest {
     /// Returns the iteration count.
     fn validate(&self) -> Result<NonZeroU32, ApiError> {
         validate_name("user name", &self.name)?;
+        if !self.name.is_ascii() {
+            return Err(ApiError::bad_request(
+                "this user could never log in, because Kafka's SCRAM allows only ASCII in names",
+            ));
+        }
         if !(1..=MAX_PASSWORD_BYTES).contains(&self.password.0.len()) {
             return Err(ApiError::bad_request(format!(
                 "the password must have 1 to {MAX_PASSWORD_BYTES} bytes"
@@ -209,6 +214,12 @@ pub(super) async fn set(
     let cluster = call.brokers().await?;
     require_alter(&cluster, ACTION).await?;
     let existing = mechanisms_of(&cluster, &body.name).await?;
+    if existing.is_empty() && body.name.contains(':') {
+        return Err(ApiError::bad_request(
+            "this user could never log in to the console or the registry, because HTTP allows no ':' in names: omit a prefix such as User:",
+        ));
+    }
+    let call = call.pinned(existing.iter().map(|it| it.name()).collect::<Vec<_>>())?;
     let change = ScramChange::of(&existing, &body.mechanisms, own_mechanism(&call, &cluster, &body.name));
     let base = base_command(&call, &body.name).await?;
     // With `:?` the shell refuses to run the command while the variable is unset.

@@ -113,7 +113,9 @@ pub(super) async fn grow(
     body: TopicGrowth,
 ) -> Result<Change<TopicGrown>, ApiError> {
     let (cluster, name, count) = (call.brokers().await?, at.topic, body.partitions);
-    let before = user_topic(&cluster, &name).await?.partitions.len();
+    let topic = user_topic(&cluster, &name).await?;
+    let before = topic.partitions.len();
+    let call = call.pinned((topic.topic_id, before))?;
     let Some(wanted) = usize::try_from(count).ok().filter(|wanted| *wanted > before) else {
         return Err(ApiError::bad_request(format!(
             "the partition count of topic {name} is {before} and can only grow: give a larger number"
@@ -159,6 +161,7 @@ pub(super) async fn delete(
 ) -> Result<Change<TopicDeleted>, ApiError> {
     let (cluster, name) = (call.brokers().await?, at.topic);
     let topic = user_topic(&cluster, &name).await?;
+    let call = call.pinned(topic.topic_id)?;
     let command =
         call.command("kafka-topics.sh").await?.flag("--delete").option("--topic", literal_pattern(&name));
     let mut deleted = TopicDeleted {

@@ -95,6 +95,7 @@ pub(super) async fn delete(
     let (bound, limits, name) = (body.bound()?, body.limits()?, at.topic);
     let cluster = call.brokers().await?;
     let mut topic = user_topic(&cluster, &name).await?;
+    let call = call.pinned(topic.topic_id)?;
     if let Some(index) = body.partition {
         topic.partitions.retain(|partition| partition.partition_index == index);
         if topic.partitions.is_empty() {

@@ -6,6 +6,7 @@ use ottla_admin::Admin;
 use ottla_base::import;
 use ottla_client::Cluster;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use ottla_status::report::{MissingNode, MissingReason};
 use serde::Serialize;
 
 use super::fan_out::{self, ByPartition, EARLIEST, Gaps, LATEST, TopicData, TopicGap, TopicGapReason};
@@ -13,7 +14,6 @@ use super::tier::{Tiers, TopicTier};
 use super::{admin_cause_of, is_internal, name_of};
 use crate::api::Call;
 use crate::api::history::{TopicRate, TopicRates, topic_rates};
-use crate::node_report::{MissingNode, MissingReason};
 
 const POLICY_KEYS: [&str; 6] = [
     "cleanup.policy",

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_status::report::MissingNode;
 use serde::{Deserialize, Serialize};
 
 use super::details::{Detail, Details, TopicRow, replication_factor, unhealthy};
 use super::fan_out::TopicGap;
 use super::{is_internal, name_of};
 use crate::api::{ApiError, Call, page};
-use crate::node_report::MissingNode;
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

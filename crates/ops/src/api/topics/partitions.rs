@@ -1,6 +1,7 @@
 //! One topic and its partitions.
 
 use ottla_records::uuid_text;
+use ottla_status::report::MissingNode;
 use serde::{Deserialize, Serialize};
 
 use super::details::{Details, TopicRow};
@@ -9,7 +10,6 @@ use super::found;
 use super::list::{TopicOrder, sort_known_first};
 use super::tier::TopicPartitionTier;
 use crate::api::{ApiError, Call, page};
-use crate::node_report::MissingNode;
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -4,13 +4,13 @@ use std::collections::{BTreeSet, HashMap};
 
 use ottla_base::sort::CollectBTree;
 use ottla_client::Cluster;
+use ottla_client::overview::reports;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_status::report::TierReport;
+use ottla_status::report::{MissingReason, TierReport};
 use serde::Serialize;
 
 use super::fan_out::{ByPartition, Gaps, TopicData, TopicGapReason};
 use super::name_of;
-use crate::node_report::{self, MissingReason};
 
 /// The totals of a tiered topic.
 #[derive(Debug, Serialize)]
@@ -70,9 +70,7 @@ impl Tiers {
         let leaders = leaders(topics);
         let ids: BTreeSet<i32> = leaders.values().copied().filter(|id| *id >= 0).collect_btree();
         let (mut tiers, mut gaps) = (Tiers::default(), Gaps::of(TopicData::Tier));
-        for (node, report) in
-            node_report::fetch_each::<Option<TierReport>>(cluster, Vec::from_iter(ids)).await
-        {
+        for (node, report) in reports::fetch_each::<Option<TierReport>>(cluster, Vec::from_iter(ids)).await {
             let mut fail = |why: &str| gaps.add(TopicGapReason::Failed, Some(node), why);
             match report {
                 Ok(Some(report)) if report.metadata_loaded => tiers.add(node, report, &leaders),
@@ -83,7 +81,7 @@ impl Tiers {
                 Err(missing) => match missing.reason {
                     MissingReason::Unsupported => fail(&missing.detail),
                     MissingReason::Denied => gaps.add(TopicGapReason::Denied, None, &missing.detail),
-                    MissingReason::Unreachable => {
+                    MissingReason::Unreachable | MissingReason::Refused => {
                         gaps.add(TopicGapReason::Unreachable, Some(node), &missing.detail)
                     }
                 },

@@ -44,7 +44,10 @@ pub(super) async fn check(bootstrap: &str) -> (Findings, Health) {
             for (health, message) in &complaints {
                 if *health == Health::Down { findings.block(message) } else { findings.warn(message) }
             }
-            notices::of_all(&cluster, &complaints).await.iter().for_each(|notice| findings.warn(notice));
+            notices::of_all(&view)
+                .iter()
+                .chain(&notices::unchecked(&view))
+                .for_each(|notice| findings.warn(notice));
             voters(&mut findings, &view);
             super::guarantee::check(&mut findings, &cluster, &view).await;
             super::tier::check(&mut findings, &cluster).await;

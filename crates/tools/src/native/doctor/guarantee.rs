@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use ottla_admin::Admin;
 use ottla_client::Cluster;
-use ottla_client::overview::View;
+use ottla_client::overview::Survey;
 use ottla_metadata::features::ELIGIBLE_LEADER_REPLICAS;
 use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_status::report::MissingReason;
 
 use super::Findings;
-use crate::native::notices;
 
 const MIN_REPLICAS: usize = 3;
 const MIN_INSYNC_REPLICAS: i64 = 2;
@@ -85,29 +85,27 @@ fn list(names: &[String]) -> String {
     }
 }
 
-pub(super) async fn check(findings: &mut Findings, cluster: &Cluster, view: &View) {
+pub(super) async fn check(findings: &mut Findings, cluster: &Cluster, view: &Survey) {
     let voters = view.quorum.iter().flat_map(|quorum| &quorum.members).filter(|member| member.votes).count();
     if (1..MIN_VOTERS).contains(&voters) {
         findings.warn(format_args!(
             "outside the guarantee: the metadata quorum has {voters} voter(s); use 3 controllers"
         ));
     }
-    check_releases(findings, cluster).await;
+    check_releases(findings, view);
     check_elr(findings, cluster).await;
     if let Err(why) = check_topics(findings, cluster).await {
         findings.warn(format_args!("failed to check which topics are outside the guarantee: {why}"));
     }
 }
 
-async fn check_releases(findings: &mut Findings, cluster: &Cluster) {
-    let reports =
-        notices::of_each(cluster, |cluster, id, _| async move { notices::report(&cluster, id).await }).await;
+fn check_releases(findings: &mut Findings, survey: &Survey) {
     let mut releases: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut has_foreign = false;
-    for (id, report) in reports {
+    for (id, report) in &survey.reports {
         let release = match report {
-            Ok(Some(report)) => format!("Ottla {}", report.version),
-            Ok(None) => {
+            Ok(report) => format!("Ottla {}", report.version),
+            Err(missing) if missing.reason == MissingReason::Unsupported => {
                 has_foreign = true;
                 "Apache Kafka or Ottla 0.1".to_owned()
             }

@@ -10,12 +10,21 @@ use super::recovery::Copies;
 pub(super) struct HealthJson {
     health: &'static str,
     complaints: Vec<String>,
+    unchecked: Vec<String>,
 }
 
 impl HealthJson {
-    pub(super) fn of(health: Health, complaints: Vec<String>) -> HealthJson {
-        HealthJson { health: health.as_str(), complaints }
+    pub(super) fn of(health: Health, complaints: Vec<String>, survey: Option<&Survey>) -> HealthJson {
+        HealthJson {
+            health: health.as_str(),
+            complaints,
+            unchecked: survey.map(unchecked).unwrap_or_default(),
+        }
     }
+}
+
+fn unchecked(survey: &Survey) -> Vec<String> {
+    survey.unchecked().iter().map(ToString::to_string).collect()
 }
 
 /// The output of `ottla status -o json`.
@@ -25,6 +34,8 @@ pub(super) struct StatusJson<'a> {
     health: &'static str,
     complaints: Vec<String>,
     notices: &'a [String],
+    unchecked: Vec<String>,
+    repairs: Vec<&'a ottla_status::report::EndedRepair>,
     brokers: Vec<Broker<'a>>,
     quorum: Option<Quorum>,
     disks: Vec<Disk<'a>>,
@@ -93,7 +104,7 @@ impl<'a> StatusJson<'a> {
             leads: broker.leads,
             replicas: broker.replicas,
             behind: broker.behind,
-            scrub: None,
+            scrub: view.reports.get(&broker.id).and_then(|report| report.as_ref().ok()?.scrub),
         });
         let disks = view.disks.iter().map(|disk| Disk {
             broker: disk.broker,
@@ -102,9 +113,9 @@ impl<'a> StatusJson<'a> {
             total_bytes: disk.total,
             free_bytes: disk.free,
         });
-        let troubles = view.troubles.iter().map(|((topic, partition), trouble)| UnhealthyPartition {
+        let troubles = view.troubles().map(|(topic, partition, trouble)| UnhealthyPartition {
             topic,
-            partition: *partition,
+            partition,
             trouble: format!("{trouble:?}"),
         });
         StatusJson {
@@ -112,6 +123,8 @@ impl<'a> StatusJson<'a> {
             health: view.health().as_str(),
             complaints: view.problems().into_iter().map(|(_, message)| message).collect(),
             notices,
+            unchecked: unchecked(view),
+            repairs: view.repairs(),
             brokers: brokers.collect(),
             quorum: quorum(view),
             disks: disks.collect(),
@@ -120,11 +133,6 @@ impl<'a> StatusJson<'a> {
             troubles: troubles.collect(),
             copies,
         }
-    }
-
-    pub(super) fn with_scrubs(mut self, scrubs: &super::Scrubs) -> StatusJson<'a> {
-        self.brokers.iter_mut().for_each(|broker| broker.scrub = scrubs.get(&broker.id).copied());
-        self
     }
 }
 

@@ -1,6 +1,6 @@
 //! Decides which partitions a reset moves, and builds the equivalent command. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::{GroupDescription, GroupType, Offsets, ResetTarget, TopicIndex};
 use ottla_base::sort::CollectBTree;
@@ -74,8 +74,16 @@ impl Plan<'_> {
             (None, Some(inputs)) => inputs.contains(topic),
             _ => params.topic.as_ref().is_none_or(|wanted| wanted == topic),
         };
-        let scope: BTreeSet<TopicPartition> =
+        let mut scope: BTreeSet<TopicPartition> =
             self.old.keys().filter(|at| is_wanted(&at.topic)).cloned().collect_btree();
+        // A consumer that was stuck at its first record has no offset in that partition.
+        if params.to.is_none()
+            && !matches!(self.position, ResetTarget::Shift(_))
+            && self.group.group_type != GroupType::Share
+        {
+            let topics: BTreeSet<_> = scope.iter().map(|at| at.topic.clone()).collect_btree();
+            scope.extend(topics.iter().filter_map(|topic| self.known.partitions(topic)).flatten());
+        }
         if scope.is_empty() {
             let in_topic = params.topic.as_ref().map_or(String::new(), |topic| format!(" in {topic}"));
             return Err(ApiError::not_found(format!(
@@ -84,6 +92,29 @@ impl Plan<'_> {
             )));
         }
         Ok(scope)
+    }
+
+    /// Returns the position of each partition: the requested one, or else the offset that a preview has found for it.
+    pub(super) fn targets(
+        &self,
+        scope: &BTreeSet<TopicPartition>,
+        previewed: Option<&BTreeMap<String, String>>,
+    ) -> Result<BTreeMap<TopicPartition, ResetTarget>, ApiError> {
+        let Some(previewed) = previewed else {
+            return Ok(scope.iter().map(|at| (at.clone(), self.position)).collect_btree());
+        };
+        let offset =
+            |at: &TopicPartition| previewed.get(&at.to_string())?.parse().ok().filter(|offset| *offset >= 0);
+        let targets: BTreeMap<_, _> = scope
+            .iter()
+            .filter_map(|at| Some((at.clone(), ResetTarget::Offset(offset(at)?))))
+            .collect_btree();
+        if targets.len() < previewed.len() {
+            return Err(ApiError::bad_request(
+                "previewed_offsets must map partitions of this reset to whole numbers, 0 or more",
+            ));
+        }
+        Ok(targets)
     }
 
     fn selected(&self, topics: &[GroupResetTopic]) -> Result<BTreeSet<TopicPartition>, ApiError> {

@@ -71,6 +71,7 @@ fn selection(is_backward: bool, limit: usize) -> Selection {
         is_backward,
         is_committed: false,
         filter: None,
+        period: None,
         limit,
         field_bytes: 100,
         page_bytes: 1 << 20,
@@ -165,6 +166,34 @@ fn many_partitions_are_interleaved_by_timestamp() {
     };
     assert_eq!(times(false), (0..900).collect::<Vec<_>>());
     assert_eq!(times(true), (0..900).rev().collect::<Vec<_>>());
+}
+
+/// A log with one batch of these timestamps.
+fn stamped(times: impl Iterator<Item = i64>) -> Log {
+    let (mut log, mut batch) = (Log::default(), BatchBuilder::new(0));
+    times.for_each(|time| _ = batch.append(&NewRecord::new(time, None, None)));
+    log.push(batch.build());
+    log
+}
+
+#[test]
+fn one_odd_timestamp_does_not_push_its_partition_off_the_page() {
+    for (is_backward, at) in [(true, 99), (true, 97), (false, 0), (false, 2)] {
+        for odd in [0, 1 << 50] {
+            let logs =
+                [stamped(1_000..1_100), stamped((0..100).map(|it| if it == at { odd } else { 1_000 + it }))];
+            let page = &pages(&logs, &selection(is_backward, 20), usize::MAX)[0];
+            let shown = page.iter().filter(|row| row.partition == 1).count();
+            assert!((9..=11).contains(&shown), "{shown} with {odd} at {at}");
+        }
+    }
+}
+
+#[test]
+fn a_period_selects_its_records_wherever_they_are() {
+    let logs = [stamped([5, 10, 900, 19, 20, 3, 15].into_iter())];
+    let rows = pages(&logs, &Selection { period: Some(10..20), ..selection(false, 2) }, usize::MAX).concat();
+    assert_eq!(rows.iter().map(|row| row.offset).collect::<Vec<_>>(), [1, 3, 6]);
 }
 
 #[test]

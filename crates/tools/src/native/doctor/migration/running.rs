@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin::{Admin, ConfigEntry, ConfigResourceType};
 use ottla_base::sort::StableSort;
 use ottla_client::Cluster;
-use ottla_client::overview::{Health, Survey, View};
+use ottla_client::overview::{Health, ProblemDetails, Survey, View};
 use ottla_config::node::fault_tolerance;
 use ottla_config::older::check_stored_settings;
 use ottla_config::settings::Settings;
@@ -63,9 +63,12 @@ async fn check_cluster(findings: &mut Findings, cluster: &Cluster) -> Result<(),
     let Some(version) = check_features(findings, &versions) else { return Ok(()) };
     let survey =
         Survey::fetch(cluster).await.map_err(|error| format!("failed to describe the cluster: {error}"))?;
-    for (health, problem) in survey.problems() {
-        match health {
-            Health::Healthy => findings.warn(problem),
+    for finding in survey.findings() {
+        let problem = finding.details;
+        match finding.severity.into() {
+            Health::Healthy if !matches!(problem, ProblemDetails::PartitionsMoving { .. }) => {
+                findings.warn(problem)
+            }
             _ => findings.block(format_args!("{problem}; a node can stop safely only in a healthy cluster")),
         }
     }
@@ -306,7 +309,6 @@ mod tests {
             no_quorum: None,
             topics: 0,
             partitions: 0,
-            troubles: BTreeMap::new(),
         };
         let old = Program::Apache(21);
         let steps = steps(&view, &[(1, old), (4, old), (5, old), (6, Program::Ottla)].into());

@@ -5,65 +5,64 @@
 //! DESCRIBE_CONFIGS on the cluster. Apache Kafka ignores the keys.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset, PermissionDenied, UnexpectedEof};
 use std::time::Duration;
 
 use ottla_base::sort::CollectBTree;
-use ottla_client::{Cluster, TaskSet};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use ottla_status::report::Report;
-use serde::Serialize;
+use ottla_status::report::{MissingNode, MissingReason, Report};
 use tokio::time::timeout;
+
+use crate::{Cluster, ClusterError, ConnectError, TaskSet};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const BROKER: i8 = 4;
 const MAX_REPORT_BYTES: usize = 4 << 20;
 
-/// A node whose report is not available.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct MissingNode {
-    pub(crate) node: i32,
-    pub(crate) reason: MissingReason,
-    pub(crate) detail: String,
-}
-
-/// The reason why a report is not available: the node does not respond, the user lacks DESCRIBE_CONFIGS on the cluster,
-/// or the node runs Apache Kafka or an older Ottla.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum MissingReason {
-    Unreachable,
-    Denied,
-    Unsupported,
-}
-
 /// Fetches one node's report, without retries.
-pub(crate) async fn fetch<P: Report>(cluster: &Cluster, id: i32) -> Result<P, MissingNode> {
+///
+/// # Errors
+/// The node does not respond, denies the request, or has no such report.
+pub async fn fetch<P: Report>(cluster: &Cluster, id: i32) -> Result<P, MissingNode> {
     let resource = DescribeConfigsResource {
         resource_type: BROKER,
         resource_name: id.to_string(),
         configuration_keys: Some(vec![P::KEY.to_owned()]),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response = async {
-        if !cluster.nodes().iter().any(|node| node.id == id && !node.fenced) {
-            return Err("it is fenced or not registered".to_owned());
-        }
-        let connection = cluster.connection(id).await.map_err(|error| error.to_string())?;
-        connection.call(&request).await.map_err(|error| error.to_string())
+    let unreachable = |why: &dyn ToString| {
+        (MissingReason::Unreachable, format!("node {id} did not respond: {}", why.to_string()))
     };
-    let response =
-        timeout(TIMEOUT, response).await.unwrap_or_else(|_| Err("the request timed out".to_owned()));
-    let unreachable = |why| (MissingReason::Unreachable, format!("node {id} did not respond: {why}"));
-    let report = response.map_err(unreachable).and_then(|response| parse(id, &response));
+    let report = async {
+        if !cluster.nodes().iter().any(|node| node.id == id && !node.fenced) {
+            return Err(unreachable(&"it is fenced or not registered"));
+        }
+        let connection = cluster.connection(id).await.map_err(|error| match &error {
+            ClusterError::Connect { why, .. } if is_refusal(why) => (
+                MissingReason::Refused,
+                format!("it refuses this client, which another node accepts ({why}); see that broker's log"),
+            ),
+            _ => unreachable(&error),
+        })?;
+        parse(id, &connection.call(&request).await.map_err(|error| unreachable(&error))?)
+    };
+    let report =
+        timeout(TIMEOUT, report).await.unwrap_or_else(|_| Err(unreachable(&"the request timed out")));
     report.map_err(|(reason, detail)| MissingNode { node: id, reason, detail })
 }
 
+/// Returns whether the node has ended the TLS or SASL handshake.
+fn is_refusal(error: &ConnectError) -> bool {
+    matches!(
+        error,
+        ConnectError::Io { kind: BrokenPipe | ConnectionReset | PermissionDenied | UnexpectedEof, .. }
+    )
+}
+
 /// Fetches the reports of the given nodes concurrently.
-pub(crate) async fn fetch_each<P: Report>(
+pub async fn fetch_each<P: Report>(
     cluster: &Cluster,
     ids: Vec<i32>,
 ) -> BTreeMap<i32, Result<P, MissingNode>> {
@@ -76,7 +75,7 @@ pub(crate) async fn fetch_each<P: Report>(
 }
 
 /// Fetches the reports of all nodes that the client knows.
-pub(crate) async fn fetch_all<P: Report>(cluster: &Cluster) -> BTreeMap<i32, Result<P, MissingNode>> {
+pub async fn fetch_all<P: Report>(cluster: &Cluster) -> BTreeMap<i32, Result<P, MissingNode>> {
     fetch_each(cluster, cluster.nodes().iter().map(|node| node.id).collect()).await
 }
 
@@ -125,6 +124,14 @@ mod tests {
     #[test]
     fn a_report_is_joined_and_may_have_newer_fields() {
         assert_eq!(topics(0, &[r#"{"new":1,"topi"#, r#"cs":[["t",[1,2,3.5]]]}"#]), Ok(1));
+    }
+
+    #[test]
+    fn an_unreachable_address_is_no_refusal() {
+        let failed = |kind| ConnectError::Io { host: "h".into(), port: 1, kind, message: String::new() };
+        assert!(
+            is_refusal(&failed(UnexpectedEof)) && !is_refusal(&failed(std::io::ErrorKind::HostUnreachable))
+        );
     }
 
     #[test]

@@ -1,26 +1,26 @@
 //! The problems of tiered storage. No I/O.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
-use ottla_base::sort::CollectBTree;
+use ottla_status::problem::{AffectedPartitions, ProblemDetails};
 use ottla_status::report::{PartitionTier, TierReport};
 
-use super::facts::Facts;
-use super::problems::{AffectedPartitions, ProblemDetails, first_topics};
+use super::Survey;
+use super::problems::named;
 
 /// The upload lag that is a problem, as in the alert rule.
 const MAX_LAG_MS: i64 = 15 * 60_000;
 
 /// Returns the problems, causes first. They name only topics that the user may describe.
-pub(super) fn problems(facts: &Facts) -> Vec<ProblemDetails> {
+pub(super) fn problems(survey: &Survey) -> Vec<ProblemDetails> {
     let mut all = Vec::new();
-    if facts.tiers.is_empty() {
+    if survey.tiers.is_empty() {
         return all;
     }
     let nodes = |has: fn(&TierReport) -> bool| -> Vec<i32> {
-        facts.tiers.iter().filter(|(_, report)| has(report)).map(|(node, _)| *node).collect()
+        survey.tiers.iter().filter(|(_, report)| has(report)).map(|(node, _)| *node).collect()
     };
-    let failure = facts.tiers.values().find_map(|it| Some((it.store_error.clone()?, it.store.clone())));
+    let failure = survey.tiers.values().find_map(|it| Some((it.store_error.clone()?, it.store.clone())));
     if let Some((error, store)) = failure {
         all.push(ProblemDetails::TierStoreFailing {
             nodes: nodes(|it| it.store_error.is_some()),
@@ -32,9 +32,9 @@ pub(super) fn problems(facts: &Facts) -> Vec<ProblemDetails> {
     if !loading.is_empty() {
         all.push(ProblemDetails::TierMetadataLoading { nodes: loading });
     }
-    let visible: HashSet<&str> = facts.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
+    let visible: HashSet<&str> = survey.metadata.iter().filter_map(|topic| topic.name.as_deref()).collect();
     let (mut failing, mut lagging) = (Vec::new(), Vec::new());
-    for report in facts.tiers.values() {
+    for report in survey.tiers.values() {
         for partition in report.partitions.iter().filter(|it| visible.contains(it.topic.as_str())) {
             failing.extend((partition.error.is_some() && report.store_error.is_none()).then_some(partition));
             lagging.extend((partition.lag_ms > MAX_LAG_MS).then_some(partition));
@@ -51,7 +51,5 @@ pub(super) fn problems(facts: &Facts) -> Vec<ProblemDetails> {
 }
 
 fn affected(partitions: &[&PartitionTier]) -> AffectedPartitions {
-    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_btree();
-    let (count, topic_count) = (partitions.len(), topics.len());
-    AffectedPartitions { count, topic_count, topics: first_topics(topics), ..AffectedPartitions::default() }
+    named(partitions.iter().map(|it| (it.topic.as_str(), it.partition)))
 }
