@@ -4,7 +4,7 @@ import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
 import { assets, ROOT, schema } from './generate.js';
 
-const PAGE = join(ROOT, '../crates/ops/src/page');
+const PAGE = join(ROOT, '../crates/internal/ops/src/page');
 const SCHEMA = join(ROOT, 'src/api/schema.d.ts');
 
 const { values, positionals } = parseArgs({ options: { out: { type: 'string' } }, allowPositionals: true });

@@ -51,7 +51,7 @@ export async function assets({ minify = true } = {}) {
 /** Returns the TypeScript declarations of the node's OpenAPI description. */
 export async function schema() {
   const { default: generate, astToString } = await import('openapi-typescript');
-  const description = JSON.parse(await read('../crates/ops/openapi.json'));
+  const description = JSON.parse(await read('../crates/internal/ops/openapi.json'));
   const types = astToString(await generate(description, { defaultNonNullable: false, silent: true }));
-  return `// Generated from crates/ops/openapi.json by \`npm run types\`. Do not edit.\n\n${types}`;
+  return `// Generated from crates/internal/ops/openapi.json by \`npm run types\`. Do not edit.\n\n${types}`;
 }

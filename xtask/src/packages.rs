@@ -79,7 +79,7 @@ pub fn run() -> Result<()> {
 
 /// Runs the Python gRPC client against the most recent build of `replicated-state`.
 fn in_python(crates: &Path) -> Result<()> {
-    let programs = process::root().join("crates/system-tests/programs/grpc");
+    let programs = process::root().join("crates/tests/system-tests/programs/grpc");
     let python = Need::Python.require()?;
     let python = ottla_harness::install::python_environment(
         "python-protoc",
@@ -108,16 +108,18 @@ fn unpack(to: &Path) -> Result<()> {
     Ok(())
 }
 
+/// The directories of the published crates.
+const PUBLISHED: [&str; 2] = ["crates", "crates/internal"];
+
 /// Returns the directory names of the published library crates.
 fn libraries() -> Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(process::root().join("crates"))? {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if entry.path().join("src/lib.rs").exists()
-            && !UNPUBLISHED.contains(&format!("ottla-{name}").as_str())
-        {
-            names.push(name);
+    for directory in PUBLISHED {
+        for entry in fs::read_dir(process::root().join(directory))? {
+            let entry = entry?;
+            if entry.path().join("src/lib.rs").exists() {
+                names.push(entry.file_name().to_string_lossy().into_owned());
+            }
         }
     }
     names.sort();
@@ -126,7 +128,10 @@ fn libraries() -> Result<Vec<String>> {
 
 /// Returns the name and source of each program in a crate's README.
 fn readme_programs(name: &str) -> Result<Vec<(String, String)>> {
-    let page = fs::read_to_string(process::root().join("crates").join(name).join("README.md"))?;
+    let mut pages =
+        PUBLISHED.iter().map(|directory| process::root().join(directory).join(name).join("README.md"));
+    let page = pages.find(|page| page.exists()).with_context(|| format!("ottla-{name} has no README"))?;
+    let page = fs::read_to_string(page)?;
     Ok((1..)
         .zip(rust_blocks::programs(&page))
         .map(|(n, program)| (format!("readme-{name}-{n}"), program))
@@ -264,21 +269,17 @@ impl ExternalWorkspace {
     /// `source`.
     fn manifest(&self, own: &str) -> Result<String> {
         let end = own.find("\n[profile.").context("the manifest has profiles")?;
-        let mut text = String::new();
-        for line in own[..end].lines() {
+        let start = own.find("\n[workspace.package]").context("the manifest has package defaults")?;
+        let members = [EXAMPLES[0], EXAMPLES[1], "front-pages", "uses-*"];
+        let mut text = format!("[workspace]\nresolver = \"3\"\nmembers = {members:?}\n");
+        for line in own[start..end].lines() {
             match line.split_once(", path = \"crates/") {
                 Some((before, after)) => {
                     let (_, after) = after.split_once('"').context("a path in quotes")?;
                     text.push_str(&format!("{before}{}{after}\n", self.source));
                 }
-                None if line.starts_with("members = ") => {
-                    text.push_str(&format!(
-                        "members = {:?}\n",
-                        [EXAMPLES[0], EXAMPLES[1], "front-pages", "uses-*"]
-                    ));
-                }
                 // Drop the unpublished crates.
-                None if line.starts_with("default-members") || line.contains("path = ") => {}
+                None if line.contains("path = ") => {}
                 None => text.push_str(&format!("{line}\n")),
             }
         }

@@ -23,14 +23,14 @@ runs:
         node-version: "20"
     - uses: actions/setup-go@v5
       with:
-        go-version-file: crates/system-tests/programs/chaos/go.mod
+        go-version-file: crates/tests/system-tests/programs/chaos/go.mod
         cache: false
     - uses: actions/cache@v4
       with:
         path: |
           ~/.cargo/registry
           ~/.m2/repository
-        key: ${{ inputs.stage }}-${{ hashFiles('Cargo.lock', 'crates/system-tests/programs/**/pom.xml') }}
+        key: ${{ inputs.stage }}-${{ hashFiles('Cargo.lock', 'crates/tests/system-tests/programs/**/pom.xml') }}
     - shell: bash
       run: |
         sudo apt-get update -q

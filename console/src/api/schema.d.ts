@@ -1,4 +1,4 @@
-// Generated from crates/ops/openapi.json by `npm run types`. Do not edit.
+// Generated from crates/internal/ops/openapi.json by `npm run types`. Do not edit.
 
 export interface paths {
     "/api": {

@@ -167,7 +167,7 @@ export class Cluster {
     const libs = process.env.KAFKA_LIBS;
     if (!libs) throw new Error('set KAFKA_LIBS to the directory that `cargo xtask peers install` prints');
     const java = process.env.JAVA_HOME ? join(process.env.JAVA_HOME, 'bin/java') : 'java';
-    const logging = join(REPOSITORY, 'crates/system-tests/programs/peers/log4j2.properties');
+    const logging = join(REPOSITORY, 'crates/tests/system-tests/programs/peers/log4j2.properties');
     const flags = [
       '-Xmx512M',
       '-XX:+UseSerialGC',

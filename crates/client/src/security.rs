@@ -425,7 +425,7 @@ mod tests {
     use super::*;
 
     fn stores(lines: &str) -> impl Fn(&str) -> Option<String> {
-        let dir = format!("{}/../security/tests/stores/", env!("CARGO_MANIFEST_DIR"));
+        let dir = format!("{}/../internal/security/tests/stores/", env!("CARGO_MANIFEST_DIR"));
         let lines: Vec<String> =
             lines.split(' ').map(|line| format!("ssl.{}", line.replace('$', &dir))).collect();
         move |key| lines.iter().find_map(|line| line.strip_prefix(key)?.strip_prefix('=').map(str::to_owned))

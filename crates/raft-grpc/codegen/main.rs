@@ -13,7 +13,7 @@ use digest::{digest, digest_of_files};
 /// For each package: the crate, the protobuf package, its files, and an extra derive for its messages.
 const PACKAGES: [(&str, &str, &[&str], Option<&str>); 2] = [
     ("raft-grpc", "ottla.raft.v1", &["state_machine.proto", "peer.proto"], None),
-    ("ops", "ottla.ops.v1", &["cluster.proto"], Some("#[derive(serde::Serialize)]")),
+    ("internal/ops", "ottla.ops.v1", &["cluster.proto"], Some("#[derive(serde::Serialize)]")),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use ottla_log::CommitLog;
 
 const ARCHIVE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/basic-tests/released/format-2-full.tar.gz");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/tests/basic-tests/released/format-2-full.tar.gz");
 
 #[test]
 fn a_closed_and_a_killed_log_of_14cc782_open_whole_and_take_new_records() -> Result<()> {

@@ -33,7 +33,7 @@ pub fn workspace() -> Result<()> {
 pub fn system_tests() -> Result<()> {
     // With the whole workspace selected, the dependencies have the features with which they are built already.
     let mut all = executables(&["--workspace"], None)?;
-    all.retain(|(name, _)| name.starts_with("crates/system-tests/"));
+    all.retain(|(name, _)| name.starts_with("crates/tests/system-tests/"));
     run("checkers", all)
 }
 

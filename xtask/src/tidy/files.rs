@@ -71,7 +71,7 @@ const IGNORED_WITH_REASON: &str = concat!("#[", "ignore =");
 const LIST: &str = "docs/TESTING.md";
 const UNSAFE_FILES: &[&str] = &[
     "crates/log/src/map.rs",
-    "crates/platform/src/linux/data.rs",
+    "crates/internal/platform/src/linux/data.rs",
     "crates/remote-storage/src/format/oaep.rs",
 ];
 const UNSAFE: &[&str] = &[
@@ -113,9 +113,12 @@ fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
     if length > MAX_LINES && !generated {
         find(None, format!("{length} lines, more than {MAX_LINES}: split the file"));
     }
-    let crate_name = path.strip_prefix("crates/").and_then(|p| p.split('/').next());
+    let in_crates =
+        ["crates/internal/", "crates/tests/", "crates/"].iter().find_map(|dir| path.strip_prefix(dir));
+    let crate_name = in_crates.and_then(|path| path.split('/').next());
+    let is_in_tests = in_crates.unwrap_or(path).contains("/tests/");
     // Benchmarks against other libraries are separate programs.
-    let is_test_code = ["/tests/", "/comparison/"].iter().any(|dir| path.contains(dir));
+    let is_test_code = is_in_tests || path.contains("/comparison/");
     let is_source = path.contains("/src/") && !path.ends_with("/tests.rs") && !is_test_code;
     let allows_unsafe = UNSAFE_FILES.contains(&path);
     let tests_from = first_test_line(text);
@@ -131,7 +134,7 @@ fn rust(path: &str, text: &str, findings: &mut Vec<Finding>) {
             );
         }
         // Tests may count allocations, which needs a custom allocator.
-        if !allows_unsafe && !path.contains("/tests/") && UNSAFE.iter().any(|u| code.contains(u)) {
+        if !allows_unsafe && !is_in_tests && UNSAFE.iter().any(|u| code.contains(u)) {
             find(Some(number), format!("unsafe code is allowed only in {}", UNSAFE_FILES.join(", ")));
         }
         let Some(crate_name) = crate_name.filter(|_| is_source && number < tests_from) else { continue };

@@ -8,8 +8,11 @@ use super::{Finding, Source};
 type Module = (&'static str, &'static [&'static str]);
 
 /// The crates whose modules are ordered.
-const CRATES: &[(&str, &[Module])] =
-    &[("crates/broker", BROKER), ("crates/basic-tests", SYSTEM_TESTS), ("crates/system-tests", SYSTEM_TESTS)];
+const CRATES: &[(&str, &[Module])] = &[
+    ("crates/broker", BROKER),
+    ("crates/tests/basic-tests", SYSTEM_TESTS),
+    ("crates/tests/system-tests", SYSTEM_TESTS),
+];
 
 /// The broker's modules, from the foundations through state and cluster communication to request handling and
 /// node assembly. `docs/CODE.md` describes each.

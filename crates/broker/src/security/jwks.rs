@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn keys_expire_if_they_cannot_be_refreshed() {
-        let place = format!("{}/../security/tests/stores/issuer.jwks", env!("CARGO_MANIFEST_DIR"));
+        let place = format!("{}/../internal/security/tests/stores/issuer.jwks", env!("CARGO_MANIFEST_DIR"));
         let is_empty = |expiry| {
             let schedule = Schedule { expiry, ..Schedule::default() };
             KeyCache::new(place.clone(), Source::File(place.clone()), schedule).unwrap().keys().is_empty()

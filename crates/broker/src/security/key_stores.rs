@@ -79,7 +79,8 @@ mod tests {
     /// A node whose listener IN has the named key and certificate of the security crate's fixtures.
     fn node(key: &str, certificate: &str, inter_broker: &str) -> NodeConfig {
         let named = |file: &str, name: &str| {
-            let path = format!("{}/../security/tests/stores/variants/{file}", env!("CARGO_MANIFEST_DIR"));
+            let path =
+                format!("{}/../internal/security/tests/stores/variants/{file}", env!("CARGO_MANIFEST_DIR"));
             let text = std::fs::read_to_string(path).unwrap();
             let entry = text.split("name: ").find_map(|entry| entry.strip_prefix(name)?.strip_prefix('\n'));
             entry.unwrap().replace('\n', " ")

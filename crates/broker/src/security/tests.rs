@@ -8,7 +8,7 @@ const PLAIN: &str = "listener.name.ext.plain.sasl.jaas.config=org.apache.kafka.c
                      required user_bob=\"b\";\n";
 
 fn security(protocol: &str, lines: &str) -> Result<Option<Arc<SecurityConfig>>, String> {
-    let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
+    let stores = format!("{}/../internal/security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     let text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\nlog.dirs=/none\n\
          listeners=EXT://:9092,PLAINTEXT://:9094,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\

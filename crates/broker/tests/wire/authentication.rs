@@ -16,7 +16,7 @@ use crate::support::{Client, Server, TEST_TIMEOUT, batch, code, decode, frame, f
 
 /// Starts a node with SASL on the listener `LOGIN`, and TLS plus SASL on `BOTH`.
 pub(crate) fn server(more: &str) -> Server {
-    let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
+    let stores = format!("{}/../internal/security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"a\";";
     Server::with(&format!(
         "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,LOGIN://127.0.0.1:0,BOTH://127.0.0.1:0\n\
@@ -154,7 +154,7 @@ fn an_expired_session_closes_the_connection_unless_reauthenticated() {
 #[test]
 fn the_console_requires_authentication_on_any_secured_listener() {
     assert!(!Server::start().node.requires_authentication());
-    let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
+    let stores = format!("{}/../internal/security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     for (protocol, more) in [
         ("SSL", "ssl.client.auth=required"),
         (

@@ -26,7 +26,7 @@ fn reauthentication_is_allowed_immediately_and_then_once_a_second() {
 
 #[test]
 fn reauthentication_uses_the_issuers_current_keys() {
-    let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
+    let stores = format!("{}/../internal/security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     let read = |name: &str| std::fs::read_to_string(format!("{stores}/{name}")).unwrap();
     let keys = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&keys, read("issuer.jwks")).unwrap();

@@ -9,7 +9,7 @@ use super::request::{DEFAULT_LIFETIME, encoded, parse_token_response};
 use super::*;
 
 /// A file whose contents serve as an assertion.
-const JWT_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/stores/alice.jwt");
+const JWT_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../internal/security/tests/stores/alice.jwt");
 const SECRET: &str = "clientId=\"me\" clientSecret=\"s\"";
 const ASSERTION_TYPE: &str =
     "client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer";

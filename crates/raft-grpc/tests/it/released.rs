@@ -4,7 +4,8 @@ use std::process::Command;
 
 use crate::cluster::{Cluster, with_leader};
 
-const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../basic-tests/released/format-2-full.tar.gz");
+const ARCHIVE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/basic-tests/released/format-2-full.tar.gz");
 
 #[tokio::test]
 async fn a_killed_member_of_14cc782_keeps_its_snapshot_and_later_commands() {

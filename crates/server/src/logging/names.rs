@@ -161,10 +161,12 @@ mod tests {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         for module in LOGGERS.iter().flat_map(|(_, modules)| *modules).filter(|it| !it.contains('.')) {
             let (name, inner) = module.split_once("::").unwrap_or((module, ""));
-            let source =
-                crates.join(name.strip_prefix("ottla_").unwrap_or("server").replace('_', "-")).join("src");
-            let path = source.join(inner.replace("::", "/"));
-            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{module} was renamed or removed");
+            let name = name.strip_prefix("ottla_").unwrap_or("server").replace('_', "-");
+            let exists = [crates.to_owned(), crates.join("internal")].iter().any(|directory| {
+                let path = directory.join(&name).join("src").join(inner.replace("::", "/"));
+                path.is_dir() || path.with_extension("rs").is_file()
+            });
+            assert!(exists, "{module} was renamed or removed");
         }
     }
 }

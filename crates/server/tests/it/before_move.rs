@@ -125,7 +125,7 @@ fn starts(file: &str, logs: &Path) -> Result<(bool, String)> {
 
 #[test]
 fn the_check_passes_exactly_the_nodes_that_start() -> Result<()> {
-    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../security/tests/stores");
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../internal/security/tests/stores");
     let mut started = 0;
     for seed in 0..CASES {
         let (mut random, dir, logs) = (Random::new(seed), tempfile::tempdir()?, tempfile::tempdir()?);

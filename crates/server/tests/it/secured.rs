@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::support::{LIMIT, OTTLA, Process, http};
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/stores");
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../internal/security/tests/stores");
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 /// A node with an authorizer and the SASL listener `LOGIN`. All operations are allowed and logged.

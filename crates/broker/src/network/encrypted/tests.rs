@@ -13,7 +13,7 @@ use crate::reply::Reply;
 const PROTOCOLS: [&str; 2] = ["TLSv1.3", "TLSv1.2"];
 
 async fn pair(protocol: &str) -> (Encrypted, client::TlsStream<TcpStream>) {
-    let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
+    let stores = format!("{}/../internal/security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     let get = |key: &str| match key {
         "ssl.keystore.location" => Some(format!("{stores}/java.p12")),
         "ssl.keystore.password" => Some("store-secret".to_owned()),

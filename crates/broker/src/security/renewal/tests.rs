@@ -9,7 +9,7 @@ use crate::config::dynamic::DynamicConfig;
 
 const JAAS: &str = "listener.name.ext.plain.sasl.jaas.config";
 const TRUST: &str = "listener.name.ext.ssl.truststore.location";
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/stores");
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../internal/security/tests/stores");
 
 /// A starting node whose listener EXT has mTLS, and the PLAIN user `old`.
 struct Stage {

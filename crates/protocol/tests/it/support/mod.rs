@@ -5,9 +5,9 @@
 
 #![allow(dead_code, unreachable_pub)]
 
-#[path = "../../../../system-tests/src/compat/wire/generate.rs"]
+#[path = "../../../../tests/system-tests/src/compat/wire/generate.rs"]
 pub mod generate;
-#[path = "../../../../harness/src/schema/text.rs"]
+#[path = "../../../../tests/harness/src/schema/text.rs"]
 pub mod schema;
 
 use std::collections::HashMap;
