@@ -7,6 +7,7 @@ mod controller;
 mod coordinator;
 mod deprecated;
 mod dispatch;
+mod event_loop;
 mod fetch;
 mod fetcher;
 mod handle;

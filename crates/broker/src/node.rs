@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use ottla_config::NodeConfig;
-use ottla_event_loop::{EventLoop, Watchdog};
+use crate::event_loop::{EventLoop, Watchdog};
 use ottla_status::{HistogramSample, MetricSink, NodeStatus, RestartCheck, SaslListener};
 use parking_lot::Mutex;
 use tokio_rustls::rustls::ServerConfig;

@@ -1,4 +1,4 @@
-//! Checks the dependencies in `cargo metadata` against the layers in `docs/ARCHITECTURE.md`.
+//! Checks the dependencies in `cargo metadata` against the layers in `docs/internals/architecture.md`.
 
 use std::time::Duration;
 
@@ -26,7 +26,6 @@ const BASE: &str = "ottla-base";
 const PLATFORM: &str = "ottla-platform";
 const PLATFORM_USERS: &[&str] = &[
     "ottla-log",
-    "ottla-event-loop",
     "ottla-broker",
     "ottla-cli",
     "ottla-tools",
@@ -45,7 +44,6 @@ const RULES: &[CrateRule] = &[
     rule("ottla-protocol", 0, Some(&[])),
     rule("ottla-schemas", 1, Some(&["ottla-pattern"])),
     rule("ottla-status", 0, Some(&[])),
-    rule("ottla-event-loop", 1, Some(&[])),
     rule("ottla-log", 1, Some(&["ottla-records"])),
     rule("ottla-registry", 2, Some(&["ottla-schemas"])),
     rule("ottla-import", 1, Some(&["ottla-protocol", "ottla-records"])),
@@ -203,7 +201,6 @@ const RESTRICTED: &[(&str, &[&str])] = &[
             "ottla-admin",
             "ottla-backup",
             "ottla-client",
-            "ottla-event-loop",
             "ottla-quota",
             "ottla-broker",
             "ottla-raft-grpc",

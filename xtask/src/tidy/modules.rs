@@ -14,9 +14,13 @@ const CRATES: &[(&str, &[Module])] = &[
     ("crates/tests/system-tests", SYSTEM_TESTS),
 ];
 
+/// The broker's executor, which every module may use.
+const EVENT_LOOP: &str = "event_loop";
+
 /// The broker's modules, from the foundations through state and cluster communication to request handling and
-/// node assembly. `docs/CODE.md` describes each.
+/// node assembly. `docs/internals/architecture.md` describes each.
 const BROKER: &[Module] = &[
+    (EVENT_LOOP, &[]),
     ("start_error", &[]),
     ("lifecycle", &[]),
     ("alarms", &[]),
@@ -317,7 +321,7 @@ fn file(table: &[Module], path: &str, text: &str) -> Vec<(usize, String)> {
         // The root re-exports some types under their module's name: `crate::Node` is `crate::node::Node`.
         let used = used.to_lowercase();
         let known = table.iter().any(|(name, _)| *name == used);
-        if known && used != *own && !allowed.contains(&used.as_str()) {
+        if known && used != *own && used != EVENT_LOOP && !allowed.contains(&used.as_str()) {
             let all = if allowed.is_empty() { "no other module".to_owned() } else { allowed.join(", ") };
             found.push((line, format!("`{own}` uses `{used}`: it may use only {all}")));
         }

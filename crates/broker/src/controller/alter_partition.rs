@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_replica::{alter_partition, altered_partitions};
 use ottla_replication::leader::{AlterIsrError, AlterPartitionResult};
 use tracing::{debug, info};

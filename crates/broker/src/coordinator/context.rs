@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, ShardOutput, Token};
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_metrics::line_budget::{LineBudget, sanitize};
 use parking_lot::MutexGuard;
 use tokio::sync::{mpsc, oneshot};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ottla_config::NodeConfig;
 use ottla_coordinator::Moment;
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_groups::consumer::{Assignor, ConsumerConfig, MigrationPolicy};
 use ottla_groups::modern::OFFLOAD_FROM;
 use ottla_groups::share::ShareConfig;

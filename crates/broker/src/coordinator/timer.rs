@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_coordinator::CoordinatorShard;
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use tracing::debug;
 
 use super::CoordinatorRuntime;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_protocol::ErrorCode;
 use ottla_transactions::{Markers, PartitionLeader, TopicPartition, marker_outcomes};
 

@@ -18,7 +18,7 @@ pub(crate) fn watch_omitted_partitions(
     omitted: Vec<(TopicRef, i32)>,
 ) {
     let (replicas, since_ms) = (replicas.clone(), replicas.brokers().now_ms());
-    ottla_event_loop::spawn(async move {
+    crate::event_loop::spawn(async move {
         tokio::time::sleep(GRACE_PERIOD).await;
         for (topic, index) in omitted {
             let partition = match topic {

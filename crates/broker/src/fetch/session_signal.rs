@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_replica::Change;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -32,7 +32,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     if let Some(id) = services.producer_ids.take_cached() {
         if services.producer_ids.runs_low() {
             let services = services.clone();
-            ottla_event_loop::spawn(
+            crate::event_loop::spawn(
                 async move { services.producer_ids.prepare(services.controller()).await },
             );
         }

@@ -14,7 +14,7 @@ mod storage_limit;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::produce_request::TopicProduceDataView;
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};

@@ -116,7 +116,7 @@ fn heartbeat_response(
     };
     if !begin.partitions.is_empty() {
         let services = services.clone();
-        ottla_event_loop::spawn(async move { drop(initialize(&services, &group, begin).await) });
+        crate::event_loop::spawn(async move { drop(initialize(&services, &group, begin).await) });
     }
     to.with(&body)
 }

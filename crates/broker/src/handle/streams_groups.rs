@@ -162,7 +162,7 @@ impl Member {
         let topics = &self.services.internal_topics;
         let failures = topics.failures(&missing);
         let controller = self.services.controller().clone();
-        ottla_event_loop::spawn(topics.clone().make(controller, self.client.clone(), missing, pause));
+        crate::event_loop::spawn(topics.clone().make(controller, self.client.clone(), missing, pause));
         let more = failures.len().saturating_sub(MAX_LISTED_FAILURES);
         let listed = failures.iter().take(MAX_LISTED_FAILURES).cloned().collect::<Vec<_>>().join(", ");
         match (failures.len(), more) {

@@ -66,7 +66,7 @@ pub(crate) fn spawn(
     work: impl Future<Output = ()> + Send + 'static,
 ) {
     let supervised = Supervised::new(lifecycle, name);
-    ottla_event_loop::spawn(async move {
+    crate::event_loop::spawn(async move {
         let _supervised = supervised;
         work.await;
     });

@@ -1,5 +1,5 @@
 //! Listeners, network threads and their connections (Kafka's `SocketServer`). A network thread is an
-//! [event loop](ottla_event_loop), and owns its connections until they close.
+//! [event loop](crate::event_loop), and owns its connections until they close.
 
 pub(crate) mod acceptor;
 pub(crate) mod connection;
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_event_loop::EventLoop;
+use crate::event_loop::EventLoop;
 use ottla_protocol::Listener;
 use ottla_quota::connections::Permit;
 use parking_lot::Mutex;

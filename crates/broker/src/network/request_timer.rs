@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_metrics::clients::ClientKey;
 use ottla_metrics::network::{PhaseTimes, RequestKind, Software};
 use ottla_protocol::{ApiKey, Listener};

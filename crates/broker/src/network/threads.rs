@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_event_loop::{EventLoop, Pool, Watchdog};
+use crate::event_loop::{EventLoop, Pool, Watchdog};
 use ottla_protocol::Listener;
 use tracing::info;
 

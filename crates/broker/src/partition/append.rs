@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_log::VerificationGuard;
 use ottla_protocol::ErrorCode;
 use ottla_records::BatchHeader;

@@ -168,7 +168,7 @@ fn inspect(
 ) -> Result<Findings, String> {
     let batch = Batch::parse(records).map_err(|error| error.to_string())?;
     // A large batch takes long enough that the thread's other connections should move.
-    ottla_event_loop::may_block();
+    crate::event_loop::may_block();
     let mut allowance = modes.contains(&SchemaValidation::Payload).then(|| CpuAllowance::new(MAX_CPU_TIME));
     let mut inspect_with = |decompressor: &mut Decompressor| {
         let mut findings = Findings::default();

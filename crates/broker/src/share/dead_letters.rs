@@ -62,7 +62,7 @@ impl DeadLetterQueues {
                 // If this node no longer leads the partition, the new leader writes them.
                 let Some(share) = manager.led(&key).filter(|share| share.ended().is_none()) else { continue };
                 let (manager, queues) = (manager.clone(), queues.clone());
-                ottla_event_loop::spawn(async move {
+                crate::event_loop::spawn(async move {
                     let config = manager.config(&key.group_id);
                     let written = queues.write(share.clone(), config, letters.clone()).await;
                     if let Err(why) = written

@@ -102,7 +102,7 @@ impl DelayedShareFetch {
             if found.has_result {
                 if retry.is_cold() {
                     // Load the pages meanwhile, or partitions with cached records would starve the others.
-                    ottla_event_loop::spawn(async move { retry.wait().await });
+                    crate::event_loop::spawn(async move { retry.wait().await });
                 }
                 return found;
             }

@@ -83,7 +83,7 @@ impl Persister {
         for ((topic_id, partition), request) in requests {
             let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition };
             let (persister, (done, response)) = (self.clone(), oneshot::channel());
-            ottla_event_loop::spawn(async move { drop(done.send(persister.send(&key, request).await)) });
+            crate::event_loop::spawn(async move { drop(done.send(persister.send(&key, request).await)) });
             calls.push(((topic_id, partition), response));
         }
         let mut responses = Vec::with_capacity(calls.len());

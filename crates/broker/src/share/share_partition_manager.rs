@@ -222,7 +222,7 @@ impl SharePartitionManager {
             all.insert(key, share.clone());
             share
         };
-        ottla_event_loop::spawn(self.clone().begin(share.clone()));
+        crate::event_loop::spawn(self.clone().begin(share.clone()));
         Ok(share)
     }
 
@@ -302,7 +302,7 @@ impl SharePartitionManager {
                 Poll::Ready(outcome) => outcome,
                 Poll::Pending => {
                     let (manager, share) = (self.clone(), share.clone());
-                    ottla_event_loop::spawn(async move {
+                    crate::event_loop::spawn(async move {
                         let mut outcome = storing.await;
                         while let Some(store) = manager.stored(&share, outcome) {
                             outcome = manager.storing(&share, store).await;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crossbeam_utils::CachePadded;
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_metrics::{Histogram, thread_number};
 use parking_lot::Mutex;
 

@@ -133,7 +133,7 @@ impl Dir {
         if self.is_unresponsive() {
             return None;
         }
-        ottla_event_loop::may_block();
+        crate::event_loop::may_block();
         let stat = rustix::fs::statvfs(self.path()).ok()?;
         Some((stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize))
     }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::nonblocking::{self, Obstacle};

@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_log::Slice;
 use ottla_log::fs::DiskFile;
 use ottla_protocol::ErrorCode;

@@ -208,7 +208,7 @@ impl WatchedFile {
             return Ok(0);
         };
         // The call is not tracked, but a `sendfile` that follows it can still block.
-        ottla_event_loop::may_block();
+        crate::event_loop::may_block();
         let mut done = 0;
         while done < buf.len() {
             match ottla_platform::read_cached(file, &mut buf[done..], position + done as u64) {
@@ -331,7 +331,7 @@ impl DiskFile for WatchedFile {
 impl Drop for WatchedFile {
     fn drop(&mut self) {
         // Closing a deleted file frees its blocks.
-        ottla_event_loop::may_block();
+        crate::event_loop::may_block();
         self.shared.open_files.count.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -30,7 +30,7 @@ const LOGGERS: &[(&str, &[&str])] = &[
         "kafka.cluster.Partition",
         &["ottla_replica", "ottla_broker::partition", "ottla_broker::controller::alter_partition"],
     ),
-    ("kafka.network.SocketServer", &["ottla_broker::network", "ottla_event_loop"]),
+    ("kafka.network.SocketServer", &["ottla_broker::network", "ottla_broker::event_loop"]),
     ("kafka.server.BrokerServer", &["ottla_broker", "ottla_quota", "ottla_broker::observe::plugins"]),
     (
         "kafka.server.DefaultAutoTopicCreationManager",

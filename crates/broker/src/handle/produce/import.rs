@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ottla_event_loop as event_loop;
+use crate::event_loop;
 use ottla_import::command::ACKS;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ProduceRequestView;

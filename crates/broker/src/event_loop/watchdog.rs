@@ -17,7 +17,7 @@ const RUNNABLE_TICKS: u32 = 50;
 
 /// The watchdog of a node's loops. It sleeps until a loop announces a call that may block, so an idle node pays nothing.
 /// Dropping it ends its thread.
-pub struct Watchdog {
+pub(crate) struct Watchdog {
     alarm: Arc<Alarm>,
 }
 
@@ -39,7 +39,7 @@ struct Watched {
 
 impl Watchdog {
     /// Starts the thread. While `is_paused` returns true, the loops are blocked on purpose and are left alone.
-    pub fn start(is_paused: impl Fn() -> bool + Send + 'static) -> io::Result<Watchdog> {
+    pub(crate) fn start(is_paused: impl Fn() -> bool + Send + 'static) -> io::Result<Watchdog> {
         let alarm = Arc::<Alarm>::default();
         let own = alarm.clone();
         let thread =

@@ -23,7 +23,7 @@ thread_local! {
 
 /// A group of loops that may poll each other's tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Pool(u64);
+pub(crate) struct Pool(u64);
 
 impl Default for Pool {
     /// Creates a new pool.

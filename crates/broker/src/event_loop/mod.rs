@@ -1,4 +1,13 @@
-#![doc = include_str!("../README.md")]
+//! An event loop that outlives a blocked thread. It runs the network threads and timers of a node, and knows nothing about Kafka.
+//!
+//! One thread at a time runs the loop's tasks. Handlers write to the page cache on that thread, and no system call tells whether
+//! such a write will block. So when a task blocks, the loop is handed over to another thread, and only that task stays behind. The
+//! [`Watchdog`] does this within milliseconds, and a task that expects to block calls [`hand_over`] first.
+//!
+//! Loops of one [`Pool`] wake each other at the end of their turns, and poll the tasks of a neighbour that is asleep.
+//!
+//! Tokio supplies the sockets and timers. Tasks are polled outside of `Runtime::block_on`, because a thread that blocked inside
+//! would keep tokio's I/O driver from the next thread. The loop never limits the number of tasks: its caller does.
 
 mod neighbours;
 mod task;
@@ -18,9 +27,9 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::{Handle, Runtime};
 
-pub use neighbours::Pool;
+pub(crate) use neighbours::Pool;
 use task::{Polled, Task};
-pub use watchdog::Watchdog;
+pub(crate) use watchdog::Watchdog;
 
 /// The most threads that a loop leaves behind in blocked tasks. Beyond that, the loop waits with its task.
 const MAX_BLOCKED_THREADS: usize = 64;
@@ -41,12 +50,12 @@ thread_local! {
 
 /// Returns when the calling thread's loop last checked its sockets, or `None` on other threads.
 #[inline]
-pub fn woke_at() -> Option<Instant> {
+pub(crate) fn woke_at() -> Option<Instant> {
     WOKE_AT.get()
 }
 
 /// A handle to a running loop. Dropping it stops the loop without waiting.
-pub struct EventLoop {
+pub(crate) struct EventLoop {
     shared: Arc<Shared>,
 }
 
@@ -104,12 +113,12 @@ struct Threads {
 
 impl EventLoop {
     /// Starts a loop whose threads have this name.
-    pub fn start(name: String, watchdog: &Watchdog) -> io::Result<EventLoop> {
+    pub(crate) fn start(name: String, watchdog: &Watchdog) -> io::Result<EventLoop> {
         EventLoop::start_in(Pool::default(), name, watchdog)
     }
 
     /// Like [`EventLoop::start`], for a loop that may poll the tasks of the pool's other loops, and have its own polled by them.
-    pub fn start_in(pool: Pool, name: String, watchdog: &Watchdog) -> io::Result<EventLoop> {
+    pub(crate) fn start_in(pool: Pool, name: String, watchdog: &Watchdog) -> io::Result<EventLoop> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
         let (handle, runtime) = (runtime.handle().clone(), Some(Arc::new(runtime)));
         let threads = Threads { runtime, is_vacant: false, is_stopping: false, running: 0, standing_by: 0 };
@@ -132,22 +141,22 @@ impl EventLoop {
     }
 
     /// Runs a task on the loop.
-    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.shared.spawn(Box::pin(work), true);
     }
 
     /// Runs a task that never ends, and that [`EventLoop::stop_when_done`] therefore does not wait for. Only this loop polls it.
-    pub fn spawn_endless(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn_endless(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.shared.spawn(Box::pin(work), false);
     }
 
     /// Returns the total time that the loop has spent running tasks.
-    pub fn busy_time(&self) -> Duration {
+    pub(crate) fn busy_time(&self) -> Duration {
         Duration::from_nanos(self.shared.busy_ns.load(Ordering::Relaxed))
     }
 
     /// Returns a function that reads the loop's busy time and the number of its ready tasks, while the loop exists.
-    pub fn load_probe(&self) -> impl Fn() -> Option<(Duration, usize)> + Send + use<> {
+    pub(crate) fn load_probe(&self) -> impl Fn() -> Option<(Duration, usize)> + Send + use<> {
         let shared = Arc::downgrade(&self.shared);
         move || {
             let shared = shared.upgrade()?;
@@ -158,22 +167,22 @@ impl EventLoop {
     }
 
     /// Lets the loop stop by itself once its tasks have finished.
-    pub fn stop_when_done(&self) {
+    pub(crate) fn stop_when_done(&self) {
         self.shared.request_stop(Stop::WhenDone);
     }
 
     /// Returns whether the loop has stopped and dropped its tasks.
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.shared.threads.lock().runtime.is_none()
     }
 
     /// Makes the loop stop after its current task, without waiting.
-    pub fn begin_stop(&self) {
+    pub(crate) fn begin_stop(&self) {
         self.shared.request_stop(Stop::Now);
     }
 
     /// Drops the tasks and waits for the threads, including those in blocked tasks.
-    pub fn stop(self) {
+    pub(crate) fn stop(self) {
         self.begin_stop();
         let mut threads = self.shared.threads.lock();
         while threads.runtime.is_some() {
@@ -189,7 +198,7 @@ impl Drop for EventLoop {
 }
 
 /// Runs a task on the calling thread's loop. On any other thread, runs it on the current tokio runtime.
-pub fn spawn(work: impl Future<Output = ()> + Send + 'static) {
+pub(crate) fn spawn(work: impl Future<Output = ()> + Send + 'static) {
     spawn_boxed(Box::pin(work));
 }
 
@@ -203,7 +212,7 @@ fn spawn_boxed(work: task::Work) {
 
 /// Hands the calling thread's loop over to another thread, before a call that is likely to block. Returns whether the
 /// thread can now block without delaying other tasks, which is always so outside of a loop.
-pub fn hand_over() -> bool {
+pub(crate) fn hand_over() -> bool {
     CURRENT.with(|current| {
         let Some(shared) = current.get() else { return true };
         let turn = OWN_TURN.get();
@@ -213,19 +222,19 @@ pub fn hand_over() -> bool {
 
 /// Wakes the watchdog before a call that usually returns at once, but may block.
 #[inline]
-pub fn may_block() {
+pub(crate) fn may_block() {
     CURRENT.with(|current| current.get().inspect(|shared| shared.watchdog.raise()).map(drop));
 }
 
 /// Returns whether the calling thread belongs to a loop.
 #[inline]
-pub fn is_loop_thread() -> bool {
+pub(crate) fn is_loop_thread() -> bool {
     CURRENT.with(|current| current.get().is_some())
 }
 
 /// Returns whether the calling thread's loop has left a thread behind that is still blocked.
 #[inline]
-pub fn has_blocked_thread() -> bool {
+pub(crate) fn has_blocked_thread() -> bool {
     CURRENT.with(|current| current.get().is_some_and(|shared| shared.blocked.load(Ordering::Relaxed) > 0))
 }
 
