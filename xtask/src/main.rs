@@ -21,7 +21,7 @@ use ottla_harness::build;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  test                run the tests that need only Rust and a C compiler (docs/TESTING.md)
+  test                run the tests that need only Rust and a C compiler (docs/internals/testing.md)
   gate                run the tests that need root and outside programs, such as Apache Kafka
   test --all          run every stage that has not yet passed at this commit; this takes hours
   test --status       print which stages have passed at this commit, and which are still open

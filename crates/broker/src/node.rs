@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use ottla_config::NodeConfig;
 use crate::event_loop::{EventLoop, Watchdog};
+use ottla_config::NodeConfig;
 use ottla_status::{HistogramSample, MetricSink, NodeStatus, RestartCheck, SaslListener};
 use parking_lot::Mutex;
 use tokio_rustls::rustls::ServerConfig;

@@ -1,4 +1,5 @@
-//! The table of test stages. `docs/TESTING.md` and the nightly workflow list the same stages; a test checks that.
+//! The table of test stages. `docs/internals/testing.md` and the nightly workflow list the same stages; a
+//! test checks that.
 
 use anyhow::Result;
 use ottla_harness::machine::Need;
@@ -195,7 +196,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_every_stage() {
-        let page = read("docs/TESTING.md");
+        let page = read("docs/internals/testing.md");
         let tables = page.split("| Stage |").skip(1).filter_map(|rest| rest.split("\n\n").next());
         let listed: Vec<Vec<&str>> = tables
             .map(|rows| rows.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next()).collect())

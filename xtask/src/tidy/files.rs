@@ -68,7 +68,7 @@ const IGNORED: &str = concat!("#[", "ignore]");
 const IGNORED_WITH_REASON: &str = concat!("#[", "ignore =");
 
 /// The document that must list every ignored test by file and name.
-const LIST: &str = "docs/TESTING.md";
+const LIST: &str = "docs/internals/testing.md";
 const UNSAFE_FILES: &[&str] = &[
     "crates/log/src/map.rs",
     "crates/internal/platform/src/linux/data.rs",

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, ShardOutput, Token};
 use crate::event_loop;
+use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, ShardOutput, Token};
 use ottla_metrics::line_budget::{LineBudget, sanitize};
 use parking_lot::MutexGuard;
 use tokio::sync::{mpsc, oneshot};

@@ -6,9 +6,9 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::event_loop;
 use ottla_config::NodeConfig;
 use ottla_coordinator::Moment;
-use crate::event_loop;
 use ottla_groups::consumer::{Assignor, ConsumerConfig, MigrationPolicy};
 use ottla_groups::modern::OFFLOAD_FROM;
 use ottla_groups::share::ShareConfig;

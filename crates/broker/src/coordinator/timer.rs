@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_coordinator::CoordinatorShard;
 use crate::event_loop;
+use ottla_coordinator::CoordinatorShard;
 use tracing::debug;
 
 use super::CoordinatorRuntime;

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crossbeam_utils::CachePadded;
 use crate::event_loop;
+use crossbeam_utils::CachePadded;
 use ottla_metrics::{Histogram, thread_number};
 use parking_lot::Mutex;
 

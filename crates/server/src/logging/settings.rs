@@ -126,8 +126,7 @@ fn add_filter(targets: &Targets, named: &mut NamedLevels) -> NamedLevels {
     }
     // A level for `ottla_broker` also applies to the crates that run inside it, unless the filter names those itself.
     if let Some(of_broker) = modules.get("ottla_broker").copied() {
-        for name in ["ottla_replica", "ottla_controller", "ottla_metrics", "ottla_quota"]
-        {
+        for name in ["ottla_replica", "ottla_controller", "ottla_metrics", "ottla_quota"] {
             modules.entry(name.to_owned()).or_insert(of_broker);
         }
     }

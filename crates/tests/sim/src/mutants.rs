@@ -64,7 +64,7 @@ const fn in_recovery(name: &'static str, bug: &'static str, seeds: u64) -> Mutan
     Mutant { name, bug, seeds, kind: Kind::Recovery }
 }
 
-/// All mutants. The table in `docs/SIMULATOR.md` is generated from this list.
+/// All mutants. The table in `docs/internals/simulator.md` is generated from this list.
 pub const MUTANTS: &[Mutant] = &[
     mutant("vote-unsynced", "quorum: a vote is written but not fsynced", 200),
     mutant("vote-unwritten", "raft: a vote is granted but never written", 200),
@@ -662,7 +662,7 @@ mod tests {
 
     use super::MUTANTS;
 
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/SIMULATOR.md");
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/internals/simulator.md");
     const BEGIN: &str = "<!-- mutants: begin; UPDATE_DOCS=1 cargo test -p ottla-sim mutants -->\n";
     const END: &str = "<!-- mutants: end -->";
 
@@ -674,13 +674,16 @@ mod tests {
             let (place, bug) = mutant.bug.split_once(": ").expect("the description starts with the crate");
             writeln!(table, "| `{}` | {place} | {bug} | {} seeds |", mutant.name, mutant.seeds).unwrap();
         }
-        let page = std::fs::read_to_string(PAGE).expect("docs/SIMULATOR.md");
+        let page = std::fs::read_to_string(PAGE).expect("docs/internals/simulator.md");
         let (head, rest) = page.split_once(BEGIN).expect("the begin marker");
         let (documented, tail) = rest.split_once(END).expect("the end marker");
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(PAGE, format!("{head}{BEGIN}{table}{END}{tail}")).unwrap();
             return;
         }
-        assert!(documented == table, "docs/SIMULATOR.md is out of date; regenerate it with UPDATE_DOCS=1");
+        assert!(
+            documented == table,
+            "docs/internals/simulator.md is out of date; regenerate it with UPDATE_DOCS=1"
+        );
     }
 }

@@ -366,8 +366,8 @@ impl<'a> ChangeBuilder<'a> {
         }
     }
 
-    /// Asserts the partition invariants (docs/INVARIANTS.md) in every build. Partitions that were already
-    /// inconsistent, as written by another controller, are exempt.
+    /// Asserts the partition invariants (docs/internals/invariants.md) in every build. Partitions that were
+    /// already inconsistent, as written by another controller, are exempt.
     fn assert_invariants(&self, record: &PartitionChangeRecord, unclean: bool) {
         if !is_sound(self.partition) {
             return;

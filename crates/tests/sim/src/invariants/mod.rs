@@ -1,5 +1,5 @@
 //! The invariants of the quorum simulation, one per file. A violation ends the run and reports its number in
-//! `docs/INVARIANTS.md`.
+//! `docs/internals/invariants.md`.
 
 mod committed;
 mod leaders;

@@ -123,7 +123,7 @@ fn passed_tests(verdicts: &Verdicts) -> Vec<String> {
 }
 
 /// Tests that can fail because Ottla responds sooner than they assume. They are reported as failed, but do not fail
-/// the run. `docs/SYSTEM-TESTS.md` gives the reason for each.
+/// the run. `docs/internals/testing.md` gives the reason for each.
 const TIMING_DEPENDENT: [&str; 5] = [
     "0045_subscribe_many_updates",
     "0097_ssl_verify",
@@ -234,7 +234,10 @@ fn compare(suite: &Suite, apache: Option<&[String]>, ottla: &Verdicts, choice: &
     let (known, unexpected): (Vec<&String>, Vec<&String>) =
         failed.iter().partition(|name| is_timing_dependent(name));
     if !known.is_empty() {
-        println!("known to depend on the broker's response time (docs/SYSTEM-TESTS.md): {}", names(&known));
+        println!(
+            "known to depend on the broker's response time (docs/internals/testing.md): {}",
+            names(&known)
+        );
     }
     if !unexpected.is_empty() {
         bail!(

@@ -98,7 +98,7 @@ fn read(tally: &mut Tally, only: Option<&str>) -> Result<Vec<Guide>> {
     let mut pages = ["README.md", "README.ko.md", "CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md"]
         .map(str::to_owned)
         .to_vec();
-    for dir in ["docs", "docs/guides", "docs/formats", "docs/results", "packaging"] {
+    for dir in ["docs", "docs/guides", "docs/formats", "docs/internals", "docs/results", "packaging"] {
         for entry in fs::read_dir(root.join(dir))? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             pages.extend(name.ends_with(".md").then(|| format!("{dir}/{name}")));

@@ -1,7 +1,8 @@
 //! Every exemption from a check. A rule that excuses something calls [`Exemption::applies`], so this list is complete.
 //!
 //! An exemption that affects a promise of `docs/GUARANTEES.md` names the limit on that page which allows it. The others have `-`: they
-//! relax an invariant that is stricter than the promises. The table in `docs/SIMULATOR.md` is generated from this file.
+//! relax an invariant that is stricter than the promises. The table in `docs/internals/simulator.md` is
+//! generated from this file.
 
 macro_rules! exemptions {
     ($($name:ident: $limit:literal, $invariants:literal, $excuses:literal;)+) => {
@@ -42,12 +43,12 @@ impl Exemption {
 
 #[cfg(test)]
 mod tests {
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/SIMULATOR.md");
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/internals/simulator.md");
 
     #[test]
     fn each_one_names_a_limit_of_the_guarantee() {
-        let page =
-            std::fs::read_to_string(PAGE.replace("SIMULATOR", "GUARANTEES")).expect("docs/GUARANTEES.md");
+        let page = std::fs::read_to_string(PAGE.replace("internals/simulator", "GUARANTEES"))
+            .expect("docs/GUARANTEES.md");
         for limit in super::LIMITS.iter().filter(|limit| **limit != "-") {
             assert!(page.contains(&format!("| **{limit}**")), "docs/GUARANTEES.md has no limit \"{limit}\"");
         }
@@ -55,11 +56,11 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_them() {
-        let page = std::fs::read_to_string(PAGE).expect("docs/SIMULATOR.md");
+        let page = std::fs::read_to_string(PAGE).expect("docs/internals/simulator.md");
         let table = format!(
             "| Exemption | Limit | Invariants | What it excuses |\n| --- | --- | --- | --- |\n{}\n",
             super::TABLE
         );
-        assert!(page.contains(&table), "docs/SIMULATOR.md must have this table:\n{table}");
+        assert!(page.contains(&table), "docs/internals/simulator.md must have this table:\n{table}");
     }
 }

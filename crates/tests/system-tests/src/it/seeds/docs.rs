@@ -84,7 +84,7 @@ pub fn look(checklist: &mut Checklist, part: bool) {
 fn links() -> Result<String> {
     let root = process::root();
     let mut pages = vec![root.join("README.md")];
-    for dir in ["docs", "docs/guides"] {
+    for dir in ["docs", "docs/guides", "docs/internals"] {
         pages.extend(
             fs::read_dir(root.join(dir))?
                 .flatten()
