@@ -64,7 +64,7 @@ const fn in_recovery(name: &'static str, bug: &'static str, seeds: u64) -> Mutan
     Mutant { name, bug, seeds, kind: Kind::Recovery }
 }
 
-/// All mutants. The table in `docs/internals/simulator.md` is generated from this list.
+/// All mutants. `cargo xtask sim --mutants` runs and lists them.
 pub const MUTANTS: &[Mutant] = &[
     mutant("vote-unsynced", "quorum: a vote is written but not fsynced", 200),
     mutant("vote-unwritten", "raft: a vote is granted but never written", 200),
@@ -647,43 +647,11 @@ pub const MUTANTS: &[Mutant] = &[
 /// Enables the named mutant on this thread, or disables it for `None`.
 #[cfg(feature = "mutants")]
 pub fn choose(name: Option<&'static str>) {
-    ottla_records::mutant::choose(name);
+    ottla_base::mutant::choose(name);
 }
 
 /// Panics if a mutant is named, because this build has none.
 #[cfg(not(feature = "mutants"))]
 pub fn choose(name: Option<&'static str>) {
     assert!(name.is_none(), "this build has no mutants: cargo build --features mutants");
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fmt::Write as _;
-
-    use super::MUTANTS;
-
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/internals/simulator.md");
-    const BEGIN: &str = "<!-- mutants: begin; UPDATE_DOCS=1 cargo test -p ottla-sim mutants -->\n";
-    const END: &str = "<!-- mutants: end -->";
-
-    /// `UPDATE_DOCS=1` regenerates the table.
-    #[test]
-    fn the_documentation_lists_them() {
-        let mut table = "| Mutant | Crate | Bug | Detected within |\n| --- | --- | --- | --- |\n".to_owned();
-        for mutant in MUTANTS {
-            let (place, bug) = mutant.bug.split_once(": ").expect("the description starts with the crate");
-            writeln!(table, "| `{}` | {place} | {bug} | {} seeds |", mutant.name, mutant.seeds).unwrap();
-        }
-        let page = std::fs::read_to_string(PAGE).expect("docs/internals/simulator.md");
-        let (head, rest) = page.split_once(BEGIN).expect("the begin marker");
-        let (documented, tail) = rest.split_once(END).expect("the end marker");
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(PAGE, format!("{head}{BEGIN}{table}{END}{tail}")).unwrap();
-            return;
-        }
-        assert!(
-            documented == table,
-            "docs/internals/simulator.md is out of date; regenerate it with UPDATE_DOCS=1"
-        );
-    }
 }
