@@ -9,40 +9,45 @@ use crate::{Endpoints, HostPort, Millis, ReplicaKey, VersionRange, Voter, VoterS
 pub struct Config {
     /// The cluster id. Requests with a different one are rejected; requests without one are accepted.
     pub cluster_id: String,
-    /// `node.id`.
+    /// The node's id (`node.id`): unique in the cluster, and not negative.
     pub node_id: i32,
-    /// Id of the metadata directory; never the zero uuid.
+    /// The id of the node's storage; never nil. Choose it at random when the storage is created, and keep it
+    /// there, so that a dynamic quorum does not take a replaced disk for the voter.
     pub directory_id: Uuid,
-    /// Whether the node is a controller, which can become a voter and so flushes before its next fetch.
-    /// Brokers only observe.
+    /// Whether the node is or can become a voter, and so flushes before its next fetch. Otherwise it only
+    /// observes, like a Kafka broker, and gets no [`Effect::Flush`](crate::Effect::Flush).
     pub can_become_voter: bool,
     /// The name of the listener for Raft traffic, such as `CONTROLLER`.
     pub listener: String,
-    /// This node's advertised endpoints.
+    /// This node's advertised endpoints. A voter needs one on `listener`.
     pub endpoints: Endpoints,
     /// `kraft.version` levels this node supports.
     pub kraft_versions: VersionRange,
-    /// `controller.quorum.voters`; used until the log or a snapshot holds a voter set.
+    /// The voters until the log or a snapshot holds a voter set (`controller.quorum.voters`). They must be the
+    /// same on every node.
     pub static_voters: VoterSet,
-    /// `controller.quorum.bootstrap.servers`. If it is empty, the static voters are used.
+    /// The addresses at which to look for the leader (`controller.quorum.bootstrap.servers`). If there are none,
+    /// the static voters are used.
     pub bootstrap: Vec<HostPort>,
-    /// `controller.quorum.election.timeout.ms`
+    /// An election is retried after one to two times this long (`controller.quorum.election.timeout.ms`).
     pub election_timeout_ms: Millis,
-    /// `controller.quorum.election.backoff.max.ms`
+    /// The longest wait for an election after a leader resigns (`controller.quorum.election.backoff.max.ms`).
     pub election_backoff_max_ms: Millis,
-    /// `controller.quorum.fetch.timeout.ms`
+    /// A voter starts an election after this long without a successful fetch, and a leader resigns after 1.5
+    /// times this long without fetches from a majority (`controller.quorum.fetch.timeout.ms`).
     pub fetch_timeout_ms: Millis,
-    /// `controller.quorum.request.timeout.ms`
+    /// How long to wait for a response (`controller.quorum.request.timeout.ms`).
     pub request_timeout_ms: Millis,
-    /// `controller.quorum.retry.backoff.ms`
+    /// The pause after a failed request to a peer (`controller.quorum.retry.backoff.ms`).
     pub retry_backoff_ms: Millis,
-    /// How long a leader may park our Fetch; a constant of Kafka.
+    /// How long a leader may hold this node's Fetch while it has no new records. Keep it well below the fetch
+    /// and request timeouts.
     pub fetch_max_wait_ms: i32,
-    /// `controller.quorum.fetch.max.bytes`
+    /// The size limit of the records in a Fetch response (`controller.quorum.fetch.max.bytes`).
     pub fetch_max_bytes: i32,
-    /// `controller.quorum.fetch.snapshot.max.bytes`
+    /// The size limit of one part of a snapshot (`controller.quorum.fetch.snapshot.max.bytes`).
     pub fetch_snapshot_max_bytes: i32,
-    /// `controller.quorum.auto.join.enable`
+    /// Whether an observer of a dynamic quorum adds itself as a voter (`controller.quorum.auto.join.enable`).
     pub auto_join: bool,
     /// Whether to start an election early when the leader refuses connections. Kafka does not.
     pub early_election: bool,

@@ -5,7 +5,8 @@ use ottla_base::ids::{LeaderEpoch, Offset};
 
 use crate::{Destination, HostPort, ReplicaKey, Request, Response, Rival, SnapshotId, VoterSet};
 
-/// The caller's id for an inbound request. It comes back exactly once, in [`Effect::Reply`].
+/// The caller's id for an inbound request. It must differ from those of all pending requests. It comes back
+/// once, in [`Effect::Reply`], unless the caller forgets the request or the node shuts down first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId(pub u64);
 
@@ -16,7 +17,7 @@ pub struct ReadId(pub u64);
 /// An action for the caller. Finish it before polling the next, because later effects depend on it.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
-    /// Write `quorum-state` and fsync it (invariant 2: before anything that follows).
+    /// Replace the stored election state atomically, and fsync it before the next effect (invariant 2).
     PersistElection(Election),
     /// Append as the leader. The offsets are already assigned, and no fsync is needed yet.
     Append(Append),
@@ -29,16 +30,17 @@ pub enum Effect {
         /// Offset of the last record.
         last_offset: Offset,
     },
-    /// fsync the log, then call [`crate::Node::handle_flushed`] with the token.
+    /// fsync the log, then call [`crate::Node::handle_flushed`] with the token. The fsync may run in the
+    /// background while later effects and inputs are handled.
     Flush {
         /// The id of this flush.
         token: u64,
         /// The log end offset when the flush was requested.
         up_to: Offset,
     },
-    /// Truncate the log.
+    /// Remove the records from `to` on, and fsync before the next effect.
     Truncate {
-        /// New log end.
+        /// The new log end offset, which is a batch boundary.
         to: Offset,
     },
     /// Start an empty temporary file for this snapshot, dropping an earlier attempt.
@@ -57,6 +59,7 @@ pub enum Effect {
     },
     /// Fsync and rename the file, drop the whole log, restart it empty at the snapshot's end, then call
     /// [`crate::Node::handle_snapshot_installed`] (or `handle_snapshot_rejected` if it does not verify).
+    /// Make no other call on the node in between.
     InstallSnapshot {
         /// The snapshot's id.
         id: SnapshotId,
@@ -68,7 +71,8 @@ pub enum Effect {
         /// The snapshot's id.
         id: SnapshotId,
     },
-    /// Send a request, and pass its response or failure to [`crate::Node::handle_response`].
+    /// Send a request, and pass its response or failure to [`crate::Node::handle_response`]. Do not wait
+    /// for it. The request may be lost: the node times it out and retries.
     Send {
         /// The recipient.
         to: Destination,
@@ -86,9 +90,11 @@ pub enum Effect {
         /// The log or snapshot bytes to read into the response.
         read: Option<Read>,
     },
-    /// Everything before this offset is committed.
+    /// Everything before this offset is committed and may be applied. The local log has those records, but may
+    /// not have flushed them.
     HighWatermark(Offset),
-    /// The leader or the epoch changed.
+    /// The leader or the epoch changed. If this node does not lead now, the outcome of its uncommitted proposals
+    /// is unknown.
     LeaderChanged(LeaderAndEpoch),
     /// An event to log.
     Notice(Notice),
@@ -99,7 +105,8 @@ pub enum Effect {
     },
 }
 
-/// The content of the `quorum-state` file (Kafka's `ElectionState`).
+/// The election state that must survive a restart (Kafka's `ElectionState`, in the file `quorum-state`). The
+/// node reads back only `epoch`, `leader` and `voted`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Election {
     /// Current epoch.
@@ -108,9 +115,9 @@ pub struct Election {
     pub leader: Option<i32>,
     /// The candidate that this node voted for in this epoch.
     pub voted: Option<ReplicaKey>,
-    /// Voter ids; stored by `data_version` 0 only.
+    /// The voter ids, for version 0 of Kafka's file format.
     pub voters: Vec<i32>,
-    /// Finalized `kraft.version`, which picks the file's `data_version`.
+    /// Finalized `kraft.version`, which picks the version of Kafka's file format.
     pub kraft_version: i16,
 }
 
@@ -119,7 +126,7 @@ pub struct Election {
 pub struct Append {
     /// Offset of the first record.
     pub base_offset: Offset,
-    /// partitionLeaderEpoch.
+    /// The leader's epoch, to be stored with the batch.
     pub epoch: LeaderEpoch,
     /// The records.
     pub body: Body,
@@ -128,7 +135,7 @@ pub struct Append {
 /// One batch.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Body {
-    /// Control records: raft's own.
+    /// Raft's own records. They take offsets and are stored and replicated like data, but not applied.
     Control(Vec<Control>),
     /// Record values: the state machine's.
     Data(Vec<Bytes>),
@@ -170,16 +177,16 @@ pub enum Control {
 /// Bytes a reply needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Read {
-    /// Uncommitted batches from the log, at least one.
+    /// Whole batches for `FetchResponse::records`, at least one, whether or not they are committed or flushed.
     Log {
-        /// From this offset.
+        /// Start with the batch that contains this offset, which need not be its first.
         from: Offset,
         /// At most this many bytes, unless the first batch is larger.
         max_bytes: i32,
     },
-    /// A slice of a snapshot.
+    /// A slice of a snapshot, for `FetchSnapshotResponse::bytes`.
     Snapshot {
-        /// Which.
+        /// The snapshot's id.
         id: SnapshotId,
         /// From this byte.
         position: u64,

@@ -1,8 +1,8 @@
-//! The invariants of the metadata quorum, asserted in release builds too.
+//! The invariants of the quorum, asserted in release builds too.
 //!
-//! A violation is a local bug; invalid input from peers is rejected with a [`crate::Notice`]. Continuing
-//! would corrupt the cluster, so the process panics with the invariant's number, which
-//! `docs/internals/invariants.md` explains.
+//! A violation is a bug in this crate or a breach of its calling contract; invalid input from peers is rejected
+//! with a [`crate::Notice`]. Continuing would corrupt the cluster, so the node panics with the invariant's
+//! number, which `docs/internals/invariants.md` explains.
 //!
 //! 1. An epoch has at most one leader.
 //! 2. Epochs never decrease, and a vote is persisted before it is sent.

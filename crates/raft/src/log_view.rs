@@ -50,8 +50,9 @@ pub struct LogView {
 }
 
 impl LogView {
-    /// Creates the view of a freshly opened log, all of which counts as flushed. `epochs` are (epoch, start
-    /// offset) pairs in ascending order, and `snapshots` are (id, size) pairs.
+    /// Creates the view of a freshly opened log, all of which counts as flushed, so fsync it first. `epochs` are
+    /// (epoch, start offset) pairs in ascending order, and `snapshots` are (id, size) pairs. Leave out the
+    /// snapshots that end before `start`.
     ///
     /// Epochs older than the snapshot at the log start offset are dropped. A power loss can leave them over
     /// from the log that the snapshot replaced.

@@ -1,5 +1,5 @@
-//! Raft's requests and responses. There is only one metadata partition, so they name no topic. The caller
-//! converts them to and from the wire protocol.
+//! Raft's requests and responses. The caller chooses their encoding, and must carry every field except
+//! [`FetchResponse::batches`]. The numbers in parentheses are Kafka's API keys.
 
 use bytes::Bytes;
 use ottla_base::ids::{LeaderEpoch, Offset};
@@ -21,7 +21,8 @@ pub enum Request {
     AddVoter(AddVoterRequest),
     RemoveVoter(RemoveVoterRequest),
     UpdateVoter(UpdateVoterRequest),
-    /// Outbound only: asks a would-be voter for its `kraft.version` range.
+    /// Requests the `kraft.version` range of a would-be voter. The receiving caller must respond itself, with
+    /// [`Config::kraft_versions`](crate::Config::kraft_versions), because the node refuses this request.
     ApiVersions,
 }
 
@@ -123,7 +124,7 @@ pub struct EpochResponse {
     pub leader: Leader,
 }
 
-/// Fetch (1) of the metadata partition.
+/// Fetch (1): a replica requests records, and so acknowledges those before its offset.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchRequest {
     /// The cluster id. `None` is not checked.
@@ -163,7 +164,8 @@ pub struct FetchResponse {
     /// Complete batches. Empty in a leader's [`Effect::Reply`](crate::Effect::Reply); the caller reads them
     /// from the log.
     pub records: Bytes,
-    /// The metadata of each batch in `records`. The receiver fills it in after checking the CRCs.
+    /// The metadata of each batch in `records`. The receiving caller verifies the batches and fills this in. The
+    /// node appends only the batches that are listed here.
     pub batches: Vec<BatchMeta>,
 }
 
@@ -174,7 +176,7 @@ pub struct BatchMeta {
     pub base_offset: Offset,
     /// Last offset.
     pub last_offset: Offset,
-    /// partitionLeaderEpoch.
+    /// The epoch of the leader that appended it.
     pub epoch: LeaderEpoch,
     /// Bytes of the batch in the run.
     pub len: usize,

@@ -1,4 +1,4 @@
-//! The Raft state machine of one replica of the metadata log.
+//! The Raft state machine of one replica.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,7 +17,7 @@ use crate::{
     invariants,
 };
 
-/// One replica of the metadata log as a state machine (Kafka's `KafkaRaftClient`). The [crate
+/// One replica of a replicated log as a state machine (Kafka's `KafkaRaftClient`). The [crate
 /// documentation](crate) has the calling contract.
 #[derive(Debug)]
 pub struct Node {
@@ -62,7 +62,10 @@ pub struct Node {
 
 impl Node {
     /// Creates a node from its restored state. Poll its effects right away: a single voter elects itself
-    /// here.
+    /// here. `seed` randomizes its timeouts, and should differ between nodes.
+    ///
+    /// # Errors
+    /// The directory id is nil, or no snapshot covers the start of the log.
     pub fn new(config: Config, restored: Restored, now: Millis, seed: u64) -> Result<Node, RestoreError> {
         Node::restore(config, restored, now, seed, false)
     }
@@ -133,7 +136,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Returns the next effect. A flush comes last and covers everything appended since the previous one.
+    /// Returns the next effect. Call it after every input until it returns `None`, and finish each effect
+    /// before the next call. A flush comes last and covers everything appended since the previous one.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if let Some(effect) = self.effects.pop_front() {
             return Some(effect);
@@ -148,16 +152,18 @@ impl Node {
     }
 
     /// Returns the deadline for calling [`Self::handle_timeout`], or [`NEVER`] if no timer is running.
+    /// Any input can change it.
     pub fn next_timeout(&self) -> Millis {
         self.wake_at
     }
 
-    /// Handles the timers that have expired.
+    /// Handles the timers that have expired. An early call is harmless.
     pub fn handle_timeout(&mut self, now: Millis) {
         self.drive(now);
     }
 
-    /// Reports that the [`Effect::Flush`] with this token has completed.
+    /// Reports that the [`Effect::Flush`] with this token has completed. Never call it after a failed fsync.
+    /// A token from before a truncation or a snapshot installation is ignored, and a new flush follows if needed.
     pub fn handle_flushed(&mut self, now: Millis, token: u64) {
         if let Some((pending, up_to)) = self.flush
             && pending == token
@@ -169,7 +175,8 @@ impl Node {
         self.drive(now);
     }
 
-    /// Appends record values as one batch.
+    /// Appends record values as one batch. [`Proposed`] explains when it is committed. The node limits neither
+    /// the size of a batch nor the number of uncommitted ones, so the caller must.
     ///
     /// # Errors
     /// This node is not the leader, or is resigning or shutting down.
@@ -209,7 +216,8 @@ impl Node {
         self.drive(now);
     }
 
-    /// Records a snapshot that this node has written.
+    /// Records a snapshot of `size` bytes that the caller has written durably, after checking its id with
+    /// [`Self::may_snapshot`]. It must not be empty, and must stay readable until the log start offset passes its end.
     pub fn snapshot_created(&mut self, id: SnapshotId, size: u64) {
         self.log.add_snapshot(id, size);
         self.voters.truncate_before(id.end_offset - 1);
@@ -217,7 +225,11 @@ impl Node {
         self.electorates.truncate_before(id.end_offset - 1);
     }
 
-    /// Records a new log start offset. A snapshot must cover the deleted records.
+    /// Records a new log start offset, which should be the end offset of a snapshot. The node forgets the
+    /// snapshots that end before it.
+    ///
+    /// # Panics
+    /// If no snapshot covers the deleted records.
     pub fn log_start_raised(&mut self, start: Offset) {
         self.log.raise_start(start);
         invariants::start_is_covered(&self.log);
@@ -363,7 +375,7 @@ impl Node {
     }
 
     /// Returns whether a flush is needed. Voters and potential voters must flush before they report an
-    /// offset; brokers need not.
+    /// offset; other observers need not.
     pub(crate) fn is_flush_owed(&self) -> bool {
         self.log.flushed() < self.log.end() && self.config.can_become_voter
     }

@@ -4,20 +4,23 @@ use ottla_base::ids::{LeaderEpoch, Offset};
 
 use crate::{Election, History, LogView, SnapshotId, VoterSet};
 
-/// The state read from disk at startup.
+/// The state read from storage at startup. The default is that of a new node.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
-    /// `quorum-state`, if there is one.
+    /// The last [`Effect::PersistElection`](crate::Effect::PersistElection), if there was one.
     pub election: Option<Election>,
-    /// The log and the snapshots.
+    /// The log and the snapshots, which must be durable.
     pub log: LogView,
-    /// KRAFT_VOTERS of the newest snapshot and of the log after it, to its end.
+    /// The voter set of the newest snapshot at its last offset, then each later
+    /// [`Control::Voters`](crate::Control::Voters) record, committed or not. Without a snapshot, the initial
+    /// voters of a dynamic quorum come first, at offset -1.
     pub voters: History<VoterSet>,
-    /// KRAFT_VERSION likewise.
+    /// The `kraft.version` levels likewise. A dynamic quorum starts with 1, at offset -1.
     pub kraft_versions: History<i16>,
     /// The voter ids of the LeaderChange records likewise.
     pub electorates: History<Vec<i32>>,
-    /// An offset below which the log is committed, or 0. The node follows no leader that lacks those records.
+    /// An offset below which the log is committed, or 0. It must not exceed the restored log.
+    /// The node follows no leader that lacks those records.
     pub committed: Offset,
     /// Whether the files are a copy, which may be of an earlier state. Keep it set until [`Node::is_copy`](crate::Node::is_copy) is false.
     pub is_copy: bool,
@@ -45,9 +48,9 @@ pub enum RestoreError {
 /// The control state a snapshot carries.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SnapshotContent {
-    /// KRAFT_VERSION, if there is one.
+    /// [`Node::kraft_version_at`](crate::Node::kraft_version_at) the snapshot's last offset.
     pub kraft_version: Option<i16>,
-    /// KRAFT_VOTERS, if there is one.
+    /// [`Node::voters_at`](crate::Node::voters_at) the snapshot's last offset.
     pub voters: Option<VoterSet>,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-/// One replica of the metadata log: node id plus the id of the directory it keeps the log in.
+/// One replica: node id plus the id of the directory it keeps the log in.
 ///
 /// Kafka writes an unknown directory as the zero uuid; here it is `None`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -32,7 +32,7 @@ impl ReplicaKey {
     }
 }
 
-/// A host and a port.
+/// A host and a port. The node only compares addresses, so a transport may give them any meaning.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct HostPort {
     /// Host name or address, as it was advertised.
@@ -116,7 +116,7 @@ impl VersionRange {
     }
 }
 
-/// One voter as KRAFT_VOTERS stores it.
+/// One member of a [`VoterSet`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Voter {
     /// Id and directory.

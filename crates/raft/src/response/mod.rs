@@ -20,6 +20,10 @@ pub(crate) enum CommonOutcome {
 impl Node {
     /// Handles the response to an [`crate::Effect::Send`]. Pass `None` if there was none: a refused or broken
     /// connection, or no common API version. Responses that are no longer expected are ignored.
+    ///
+    /// Fill in [`FetchResponse::batches`](crate::message::FetchResponse::batches) first. Never pass the response
+    /// to a request of an earlier `Node`: correlation ids begin again after a restart, so it could count as
+    /// the response to another request.
     pub fn handle_response(&mut self, now: Millis, correlation: u64, response: Option<Response>) {
         if let Some(peer) = self.connections.expected_from(correlation) {
             let confirms = matches!(&response, Some(Response::BeginQuorumEpoch(begun))

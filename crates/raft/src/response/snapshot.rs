@@ -54,6 +54,10 @@ impl Node {
     }
 
     /// Reports that [`Effect::InstallSnapshot`] succeeded and the log now starts at the snapshot's end.
+    /// `content` is what the snapshot's writer stored in it.
+    ///
+    /// # Panics
+    /// If this node is the leader, which it can be only if it got other inputs after that effect.
     pub fn handle_snapshot_installed(
         &mut self,
         now: Millis,

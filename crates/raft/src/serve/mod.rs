@@ -15,6 +15,7 @@ use crate::{Effect, Endpoints, Fault, Millis, Notice, ReplicaKey, Request, Reque
 impl Node {
     /// Handles a request from a peer, a client or a tool. The response is an [`Effect::Reply`] with the same
     /// `request`. It reports the leader's endpoint on `listener`, the listener that received the request.
+    /// With a single listener, pass [`Config::listener`](crate::Config::listener).
     pub fn handle_request(&mut self, now: Millis, request: RequestId, listener: &str, body: Request) {
         match body {
             Request::Vote(vote) => self.serve_vote(now, request, listener, vote),
@@ -31,7 +32,7 @@ impl Node {
         self.drive(now);
     }
 
-    /// Drops the parked fetch of a client that has disconnected.
+    /// Drops the parked fetch of a client that has disconnected, without a reply. This is optional.
     pub fn forget_request(&mut self, request: RequestId) {
         if let crate::Role::Leader(role) = &mut self.role {
             role.parked.retain(|parked| parked.request != request);

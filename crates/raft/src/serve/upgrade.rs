@@ -8,9 +8,10 @@ use crate::role::Role;
 use crate::{Body, Control, Millis};
 
 impl Node {
-    /// Upgrades `kraft.version` for UpdateFeatures. Every static voter must have sent this leader its
-    /// directory id and a supported range that includes `to`. Returns whether a record was written (or would
-    /// be, with `validate_only`); `false` if the level is already in effect.
+    /// Upgrades `kraft.version` to 1, which makes a static quorum dynamic. The voters report to the leader by
+    /// themselves, one fetch timeout after they begin to follow it. Each must have sent its directory id and a
+    /// supported range that includes `to`. Returns whether a record was written (or would be, with
+    /// `validate_only`); `false` if the level is already in effect.
     pub fn upgrade_kraft_version(
         &mut self,
         now: Millis,
