@@ -22,6 +22,31 @@ test('a reset moves to the previewed offset, and keeps what has arrived since', 
   expect((await cluster.api('/api/groups/late')).partitions[0]).toMatchObject({ committed: 3, lag: 500 });
 });
 
+test('a reset counts the records that it skips in a partition without a commit', async ({ cluster }) => {
+  await cluster.createTopic('halves', { partitions: 2 });
+  for (const partition of [0, 1, 1]) await cluster.api('/api/topics/halves/records/produce', { body: { partition } });
+  await commit(cluster, [{ group: 'halves', topic: 'halves', offsets: [0] }]);
+  const { partitions } = await cluster.api('/api/groups/halves/offsets?dry_run', { body: { to: 'latest' } });
+  expect(partitions.map((it) => it.skipped)).toEqual([1, 2]);
+});
+
+test('a confirmed change destroys no record that arrived after its preview', async ({ cluster }) => {
+  await cluster.createTopic('busy');
+  await commit(cluster, [{ group: 'busy', topic: 'busy', offsets: [0] }]);
+  const changes = {
+    'topics/busy/delete': {},
+    'topics/busy/delete-records': { all: true },
+    'groups/busy/offsets': { to: 'latest' },
+  };
+  const confirmations = [];
+  for (const [path, body] of Object.entries(changes)) {
+    const { state } = await cluster.api(`/api/${path}?dry_run`, { body });
+    confirmations.push(() => cluster.api(`/api/${path}?if_state=${state}`, { body }));
+  }
+  await cluster.produce('busy', lines(5));
+  for (const confirm of confirmations) await expect(confirm()).rejects.toThrow('412');
+});
+
 test('a topic that was created again after the preview is kept', async ({ page, cluster }) => {
   await cluster.createTopic('reborn');
   await page.goto('/#/topics/reborn');
@@ -119,12 +144,12 @@ test('a retention has a unit, and only a shorter one warns of deletion', async (
 
 test('a record is produced with the topic’s schema, as the chosen Protobuf message', async ({ page, cluster }) => {
   await cluster.createTopic('events');
-  const schema = 'syntax = "proto3"; package shop; message Order { int64 id = 1; } message Refund { string why = 1; }';
+  const schema = 'syntax = "proto3"; package shop; message Order { int64 id = 1; } message Refund { string why = 1; map<string, int32> items = 2; }';
   await cluster.api('/api/schemas/events-value/versions', { body: { format: 'PROTOBUF', schema } });
   await page.goto('/#/topics/events/records');
   await button(page, 'Produce').click();
   await expect(field(page, 'Value format')).toHaveValue('schema');
-  await field(page, 'Value').fill('{"why": "broken"}');
+  await field(page, 'Value').fill('{"why": "broken", "items": {"a": 1, "b": 2, "c": 3, "d": 4, "e": 5}}');
   await field(page, 'Value message').selectOption('shop.Refund');
   await confirmChange(page, 'Produce');
   await expect(page.locator('.records-value')).toContainText(/Protobuf.*shop\.Refund.*broken/);

@@ -142,7 +142,7 @@ test.describe('one node', () => {
       ['overview', 'Overview', 'Brokers'],
       ['topics/letters/configs', 'letters', 'cleanup.policy'],
       ['topics/orders/partitions', 'orders', 'Leader'],
-      ['topics?search=ord&sort=trouble&internal=yes&offset=50', 'Topics', 'orders'],
+      ['topics?search=ord&sort=status&internal=yes&offset=50', 'Topics', 'orders'],
       ['nodes/1', 'Node 1', 'Node 1'],
       ['groups/..', '..', 'letters'],
       ['no/such/%E0%A4%A', 'Page not found', 'no page at this address'],

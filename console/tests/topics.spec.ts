@@ -98,7 +98,7 @@ test.describe('with three nodes', () => {
     const orders = rows(page, 'Topics').filter({ hasText: 'shop.orders' }).getByRole('cell');
     await expect(orders).toHaveText([
       'shop.orders',
-      'Healthy',
+      'In sync',
       'delete 3 d',
       '3',
       '3',
@@ -157,7 +157,7 @@ test.describe('with three nodes', () => {
     const largest = rows(page, 'Partitions').first();
     await expect(largest.getByRole('cell')).toHaveText([
       '1',
-      'Healthy',
+      'In sync',
       leader,
       /^\d{3}$/,
       isr.replaceAll(',', ', '),
@@ -412,7 +412,7 @@ test.describe('with ACLs', () => {
     await logIn(page, cluster, 'bob');
     await expect(rows(page, 'Topics').filter({ hasText: 'greetings-eu' }).getByRole('cell')).toHaveText([
       'greetings-eu',
-      'Healthy',
+      'In sync',
       /./,
       '1',
       '1',

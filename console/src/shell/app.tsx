@@ -4,7 +4,7 @@ import { useErrorBoundary, useLayoutEffect, useRef } from 'preact/hooks';
 import { useQuery } from '../api';
 import { needsLogin } from '../api/client';
 import { SessionContext } from '../api/session';
-import { matchRoute, navigate, type Route, useLocation } from '../lib';
+import { matchRoute, type Route, useLocation } from '../lib';
 import { settings } from '../lib/settings';
 import { useStore } from '../lib/store';
 import { Empty, ErrorState, Loading, Page, Toasts } from '../ui';
@@ -37,22 +37,11 @@ function Console() {
   );
 }
 
-/** Maps addresses of earlier releases to today's. */
-function modernized(parts: string[]): string[] {
-  const [section, name = '', tab] = parts;
-  if (section === 'overview') return [];
-  return section === 'topics' && tab === 'messages' ? [section, name, 'records'] : parts;
-}
-
 function CurrentPage() {
   // Times are formatted in the zone of the settings.
   useStore(settings);
-  const { parts, query } = useLocation();
-  const modern = modernized(parts);
-  useLayoutEffect(() => {
-    if (modern !== parts) navigate(modern, query, { replace: true });
-  });
-  const match = matchRoute(ROUTES, modern);
+  const { parts } = useLocation();
+  const match = matchRoute(ROUTES, parts);
 
   // As after a page load, the keyboard and screen readers continue at the top of the new content.
   const shown = useRef(match?.key);

@@ -22,8 +22,8 @@ export interface Selection {
   partition?: number;
 }
 
-function Effect({ skipped }: { skipped?: number | null }) {
-  if (!skipped) return <span class="muted">{skipped === 0 ? t.unchanged : t.firstOffset}</span>;
+function Effect({ skipped, isFirst }: { skipped?: number | null; isFirst: boolean }) {
+  if (!skipped) return <span class="muted">{isFirst ? t.firstOffset : t.unchanged}</span>;
   if (skipped > 0) return <Badge tone="warn">{t.skips(formatCount(skipped))}</Badge>;
   return <Badge tone="info">{t.rereads(formatCount(-skipped))}</Badge>;
 }
@@ -58,7 +58,7 @@ function Preview({ partitions, left_out }: Result) {
             sortBy: (row) => row.skipped,
             cell: (row) => (
               <>
-                <Effect skipped={row.skipped} /> {row.is_clamped && <span class="muted small">{t.clamped}</span>}
+                <Effect skipped={row.skipped} isFirst={row.from == null} /> {row.is_clamped && <span class="muted small">{t.clamped}</span>}
               </>
             ),
           },

@@ -52,7 +52,7 @@ export const t = defineText(
     member: 'Member',
     memberCount: (count: number) => some(count, 'member'),
     noOffsets: 'No offsets',
-    noOffsetsHint: 'The group has not committed an offset, and no partition is assigned to it.',
+    noOffsetsHint: 'The group has no committed offset and no assigned partition in the topics that you may see.',
     noMembers: 'No members',
     noMembersHint: 'No consumer is in this group at the moment.',
     filterMembers: 'Filter members',
@@ -208,7 +208,7 @@ export const t = defineText(
     member: '멤버',
     memberCount: (count) => `멤버 ${formatCount(count)}개`,
     noOffsets: '오프셋이 없습니다',
-    noOffsetsHint: '이 그룹은 커밋한 오프셋도, 할당된 파티션도 없습니다.',
+    noOffsetsHint: '볼 수 있는 토픽에는 이 그룹이 커밋한 오프셋도, 할당된 파티션도 없습니다.',
     noMembers: '멤버가 없습니다',
     noMembersHint: '지금 이 그룹에 참여한 컨슈머가 없습니다.',
     filterMembers: '멤버 필터',
@@ -241,7 +241,7 @@ export const t = defineText(
       },
       stuck: {
         title: (records) => `읽을 레코드 ${formatCount(records)}개를 남기고 멈춰 있습니다`,
-        text: '커밋된 오프셋이 진행되지 않습니다. 오프셋의 링크로 레코드를 확인하고 컨슈머 로그에서 오류를 찾아보세요. 레코드를 건너뛰려면 그룹을 중지하고 오프셋을 1만큼 옮기세요.',
+        text: '커밋된 오프셋이 진행되지 않습니다. 오프셋의 링크로 레코드를 확인하고 컨슈머 로그에서 오류를 찾아보세요. 레코드를 건너뛰려면 그룹을 중지하고 오프셋을 다음 레코드로 옮기세요.',
       },
       unassigned: {
         title: (records) => `어느 멤버도 읽지 않는 파티션에 레코드가 ${formatCount(records)}개 있습니다`,

@@ -14,11 +14,12 @@ type Dialog = { kind: 'rebalance' } | { kind: 'drain'; ids: number[] } | { kind:
 function Summary({ list: { nodes, quorum, is_controller_view } }: { list: NodeList }) {
   const running = (label: string, all: NodeRow[]) => {
     const up = all.filter((node) => node.state === 'up').length;
+    const unknown = all.filter((node) => node.state === 'unknown').length;
     return (
       <Stat
         label={label}
         value={all.length}
-        hint={<span class={up < all.length ? 'text-bad' : ''}>{t.upOf(up, all.length)}</span>}
+        hint={<span class={up + unknown < all.length ? 'text-bad' : ''}>{t.upOf(unknown ? '?' : up, all.length)}</span>}
       />
     );
   };

@@ -17,7 +17,7 @@ export const t = defineText(
     activeController: 'Active controller',
     state: 'State',
     states: { up: 'Up', fenced: 'Fenced', unreachable: 'Unreachable', unknown: 'Unknown' },
-    upOf: (up: number, all: number) => `${up} of ${all} up`,
+    upOf: (up: number | string, all: number) => `${up} of ${all} up`,
     cordoned: 'Cordoned',
     cordonedText: 'This broker takes no new replicas until it is undrained.',
     offlineDirs: (n: number) => `${count(n, 'disk')} offline`,

@@ -12,15 +12,17 @@ import { Tolerance } from './tolerance';
 
 type Diagnosis = Schema<'Diagnosis'>;
 
-function Figures({ diagnosis: { figures, lag, is_controller_only, missing } }: { diagnosis: Diagnosis }) {
+function Figures({ diagnosis: { figures, lag, is_controller_only, missing, unchecked } }: { diagnosis: Diagnosis }) {
   if (!figures) return null;
   const { brokers, brokers_up, voters, voters_up, leader } = figures;
+  // A user who may not describe the quorum cannot know whether it has a leader.
+  const isLeaderless = leader == null && !unchecked.some((it) => it.kind === 'quorum');
   const controllers = (
     <Stat
       label={t.controllers}
       value={t.outOf(voters_up ?? '?', voters)}
-      hint={leader == null ? t.noLeader : t.active(leader)}
-      tone={leader == null ? 'bad' : (voters_up ?? voters) < voters ? 'warn' : undefined}
+      hint={leader != null ? t.active(leader) : isLeaderless ? t.noLeader : undefined}
+      tone={isLeaderless ? 'bad' : (voters_up ?? voters) < voters ? 'warn' : undefined}
       to={['nodes']}
     />
   );

@@ -16,11 +16,12 @@ export const orderOf = ({ descending }: { descending: boolean }): 'asc' | 'desc'
 export function Health({ topic }: { topic: Summary }) {
   const states = [
     [topic.offline, t.offline, 'bad'],
+    [topic.damaged, t.damaged, 'bad'],
     [topic.under_min_isr, t.underMinIsr, 'bad'],
     [topic.under_replicated, t.underReplicated, 'warn'],
   ] as const;
   const worst = states.find(([count]) => count > 0);
-  if (!worst) return <Badge tone="good">{t.healthy}</Badge>;
+  if (!worst) return <Badge tone="good">{t.allInSync}</Badge>;
   return <Badge tone={worst[2]}>{t.affected(worst[1], formatCount(worst[0]))}</Badge>;
 }
 

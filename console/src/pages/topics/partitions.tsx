@@ -33,7 +33,8 @@ function Replicas({ row }: { row: Partition }) {
 
 function Status({ row, minInSync }: { row: Partition; minInSync: number }) {
   if (row.leader < 0) return <Badge tone="bad">{t.offline}</Badge>;
-  if (row.in_sync.length >= row.replicas.length) return <Badge tone="good">{t.healthy}</Badge>;
+  if (row.is_damaged) return <Badge tone="bad">{t.damaged}</Badge>;
+  if (row.in_sync.length >= row.replicas.length) return <Badge tone="good">{t.allInSync}</Badge>;
   return row.in_sync.length < minInSync ? (
     <Badge tone="bad">{t.underMinIsr}</Badge>
   ) : (

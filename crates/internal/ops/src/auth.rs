@@ -39,6 +39,8 @@ const FAILURE_DELAY: Duration = Duration::from_millis(500);
 const MAX_SESSIONS: usize = 256;
 /// The idle timeout of a session.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// The same, of a script that sends its credentials with each request.
+const SCRIPT_IDLE_TIMEOUT: Duration = Duration::from_secs(3 * 60);
 /// The maximum lifetime of a session.
 const MAX_SESSION_AGE: Duration = Duration::from_secs(12 * 60 * 60);
 /// How long verified credentials are trusted before they are checked against a listener again.
@@ -220,8 +222,12 @@ impl Sessions {
         if let Some(authorization) = text(&head.headers, AUTHORIZATION.as_str()) {
             self.check_encryption(from)?;
             let key = Key::Password(authorization.to_owned());
+            // The user is kept across the checks of the credentials, because the history of the lag belongs to it.
             if let Some(caller) = self.known(&key).await {
-                return Ok(caller);
+                if caller.reverify_if_due().await.is_ok() {
+                    return Ok(caller);
+                }
+                self.entries.lock().await.remove(&key);
             }
             let caller = self.verify_credentials(authorization, from).await?;
             self.insert_session(key, caller.clone()).await;
@@ -332,11 +338,11 @@ impl Sessions {
     async fn known(&self, key: &Key) -> Option<Arc<ConsoleUser>> {
         let mut entries = self.entries.lock().await;
         entries.retain(|key, entry| {
-            let (idle, longest) = match key {
-                Key::Session(_) => (IDLE_TIMEOUT, MAX_SESSION_AGE),
-                Key::Password(_) => (REVERIFY_INTERVAL, REVERIFY_INTERVAL),
+            let idle = match key {
+                Key::Session(_) => IDLE_TIMEOUT,
+                Key::Password(_) => SCRIPT_IDLE_TIMEOUT,
             };
-            entry.used.elapsed() < idle && entry.began.elapsed() < longest
+            entry.used.elapsed() < idle && entry.began.elapsed() < MAX_SESSION_AGE
         });
         let entry = entries.get_mut(key)?;
         entry.used = Instant::now();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use hyper::header::{ALLOW, HeaderValue, LOCATION, RETRY_AFTER, SET_COOKIE, WWW_AUTHENTICATE};
+use hyper::header::{ALLOW, HeaderValue, RETRY_AFTER, SET_COOKIE, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{StatusCode, Uri};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -19,6 +19,7 @@ use crate::guard::{self, CONSOLE_HEADER, Names, RouteKind};
 use crate::observed::{ConsoleSettings, LocalNode};
 use crate::query::Target;
 use crate::response::{ErrorBody, HttpResponse, TEXT, json, with, with_body};
+use crate::visibility::Visibility;
 use crate::{health, metrics, schemas};
 
 /// The maximum number of concurrent watch streams.
@@ -127,12 +128,6 @@ pub(crate) async fn handle(shared: &Arc<Shared>, head: &Parts, body: Body, from:
         ["ok-to-stop"] => Ok(context.restart_check("ok to stop", &shared.node.ok_to_stop().await)),
         ["metrics"] => context.metrics().await,
         ["api", ..] => context.api(body).await,
-        // Released addresses of scripts that are now parts of the bundle.
-        ["views.js" | "records.js"] => {
-            let mut response = with(StatusCode::PERMANENT_REDIRECT, TEXT, "");
-            response.headers_mut().insert(LOCATION, HeaderValue::from_static("console.js"));
-            Ok(response)
-        }
         _ => return with(StatusCode::NOT_FOUND, TEXT, NOT_FOUND),
     };
     result.unwrap_or_else(|auth_error| auth_error_response(&shared.sessions, head, &auth_error))
@@ -174,8 +169,8 @@ impl RequestContext<'_> {
         let is_open = !node.requires_authentication() || node.public_endpoints().health;
         let is_verbose = parts == ["healthz"] && self.target.has("verbose");
         if is_verbose && !is_open {
-            node_status = self.caller().await?.visible_status(node_status).await;
-        } else if node.requires_authentication() && node.authorizer().is_some() {
+            node_status = self.caller().await?.visible_status(&**node).await;
+        } else if node.authorizer().is_some() {
             // They can name any topic.
             node_status.notices.clear();
         }
@@ -227,11 +222,12 @@ impl RequestContext<'_> {
                 | AuthError::NotStarted
                 | AuthError::TlsRequired,
             ) if node.public_endpoints().metrics => self.shared.sessions.anonymous().clone(),
-            // The node's own metrics are open there; those of the cluster would be read with the node's address.
-            Err(AuthError::RestrictedHost(_))
-                if !node.requires_authentication() || node.public_endpoints().metrics =>
-            {
+            // The cluster's metrics and the ACLs would be read with the node's address instead of the caller's.
+            Err(AuthError::RestrictedHost(_)) if node.public_endpoints().metrics => {
                 return Ok(respond(None, None));
+            }
+            Err(AuthError::RestrictedHost(_)) if !node.requires_authentication() => {
+                return Ok(respond(None, Some(&Visibility::unnamed())));
             }
             Err(AuthError::LocalOnly) => self.shared.sessions.anonymous().clone(),
             caller => caller?,
@@ -240,14 +236,16 @@ impl RequestContext<'_> {
             metrics::MetricScope::Node => None,
             _ => caller.offset_cache.newest(&caller.client_handle).await,
         };
-        let visibility = match caller.user {
-            None => None,
-            Some(_) => match caller.visibility().await {
-                Ok(visibility) => Some(visibility),
-                Err(api_error) => return Ok(with(api_error.status, TEXT, api_error.why + "\n")),
-            },
-        };
-        Ok(respond(survey.as_deref(), visibility.as_ref()))
+        let is_open = caller.user.is_none() && node.public_endpoints().metrics;
+        if is_open || !caller.is_restricted(&**node) {
+            return Ok(respond(survey.as_deref(), None));
+        }
+        match caller.visibility().await {
+            Ok(visibility) => Ok(respond(survey.as_deref(), Some(&visibility))),
+            // A scraper without credentials still gets the node's totals while the ACLs cannot be checked.
+            Err(_) if caller.user.is_none() => Ok(respond(None, Some(&Visibility::unnamed()))),
+            Err(api_error) => Ok(with(api_error.status, TEXT, api_error.why + "\n")),
+        }
     }
 
     async fn api(&self, body: Body) -> Result<HttpResponse, AuthError> {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::api::ApiError;
 use crate::auth::ConsoleUser;
-use crate::observed::NodeStatus;
+use crate::observed::{LocalNode, NodeStatus};
 
 /// The bit of `cluster_authorized_operations` that shows all groups.
 const DESCRIBE: i32 = 1 << 8;
@@ -29,6 +29,11 @@ pub(crate) struct Visibility {
 }
 
 impl Visibility {
+    /// Allows only the metrics that name no topic, group, client or user.
+    pub(crate) fn unnamed() -> Visibility {
+        Visibility { groups: Some(HashSet::new()), ..Visibility::default() }
+    }
+
     pub(crate) fn allows(&self, labels: &[(&str, &str)]) -> bool {
         labels.iter().all(|(key, value)| match *key {
             "topic" => self.topics.contains(*value),
@@ -69,9 +74,15 @@ impl ConsoleUser {
         Ok(visible)
     }
 
-    /// Removes the node's warnings, unless it has no login or the user has DESCRIBE_CONFIGS on the cluster.
-    pub(crate) async fn visible_status(&self, mut status: NodeStatus) -> NodeStatus {
-        if self.user.is_none() || status.notices.is_empty() {
+    /// Returns whether ACLs may apply to the user. With an authorizer, they apply to the anonymous user too.
+    pub(crate) fn is_restricted(&self, node: &dyn LocalNode) -> bool {
+        self.user.is_some() || node.authorizer().is_some()
+    }
+
+    /// Returns the node's status. Under ACLs, its warnings need DESCRIBE_CONFIGS on the cluster.
+    pub(crate) async fn visible_status(&self, node: &dyn LocalNode) -> NodeStatus {
+        let mut status = node.status();
+        if !self.is_restricted(node) || status.notices.is_empty() {
             return status;
         }
         let mut known = self.warnings_permission.0.lock().await;

@@ -87,7 +87,7 @@ impl Call {
 
     /// Returns this node's status. Its warnings can name any topic, so they need the same permission as in its report.
     pub(crate) async fn node(&self) -> Node {
-        self.caller.visible_status(self.shared.node.status()).await.into()
+        self.caller.visible_status(&*self.shared.node).await.into()
     }
 
     /// Ties a change to the part of the cluster's state that its preview shows. Call it before anything is changed.

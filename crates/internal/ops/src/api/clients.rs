@@ -47,7 +47,7 @@ async fn get_client(call: Call, path: ClientPath) -> Result<ClientPage, ApiError
 
 /// Fails unless the caller may see other clients. Returns the topics that the caller may describe, if there are ACLs.
 async fn authorize(call: &Call) -> Result<Option<HashSet<String>>, ApiError> {
-    if call.caller.user.is_none() && call.shared.node.authorizer().is_none() {
+    if !call.caller.is_restricted(&*call.shared.node) {
         return Ok(None);
     }
     let visibility = call.caller.visibility().await?;

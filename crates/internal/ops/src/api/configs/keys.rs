@@ -23,6 +23,7 @@ pub(super) fn entry_of<'a>(known: &'a [ConfigEntry], key: &str) -> Option<&'a Co
 
 /// Rejects a key that has no effect. Brokers store any key, because a plugin may read it.
 pub(super) fn check_known(known: &[ConfigEntry], key: &str) -> Result<(), ApiError> {
+    check_listener(known, key)?;
     // These are described only once they are set.
     let rates = Throttles::REPLICATION_RATES.into_iter().chain([Throttles::LOG_DIR_RATE]);
     if entry_of(known, key).is_some() || rates.clone().any(|rate| rate == key) {
@@ -36,6 +37,21 @@ pub(super) fn check_known(known: &[ConfigEntry], key: &str) -> Result<(), ApiErr
         format!("did you mean {it}?")
     });
     Err(ApiError::bad_request(format!("the broker has no key {key}: {advice}")))
+}
+
+/// Rejects the key of a listener that the broker does not have.
+fn check_listener(known: &[ConfigEntry], key: &str) -> Result<(), ApiError> {
+    let Some(rest) = key.strip_prefix(LISTENER_PREFIX) else { return Ok(()) };
+    let lists = ["listeners", "listener.security.protocol.map", "controller.listener.names"];
+    let mut names = (lists.iter().filter_map(|list| entry_of(known, list)?.value.as_deref()))
+        .flat_map(|list| list.split(','))
+        .filter_map(|listener| listener.trim().split(':').next());
+    if names.any(|name| rest.starts_with(&format!("{}.", name.to_lowercase()))) {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(format!(
+        "{key} names no listener of the broker: use a name from listeners, in lower case"
+    )))
 }
 
 /// Converts the value of `synonym` to the unit of `key`, as from `log.retention.hours` to `retention.ms`.

@@ -204,7 +204,9 @@ pub(super) fn unknown_lag(queried: &BTreeSet<TopicPartition>, ends: &Offsets) ->
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    Some(format!("the lag is incomplete: no leader returned the end offset of partition {first}{others}"))
+    Some(format!(
+        "the lag is incomplete: no leader returned the end offset of partition {first}{others}, or you may not describe the topic"
+    ))
 }
 
 /// Lists the groups of every coordinator, without details. Also returns why groups may be missing.

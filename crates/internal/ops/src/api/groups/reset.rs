@@ -72,7 +72,8 @@ struct GroupOffsetMove {
     /// The old offset. Null in a partition without one.
     from: Option<i64>,
     to: i64,
-    /// The number of offsets in the log that are skipped, or, if negative, read again. Null without `from`.
+    /// The number of offsets in the log that are skipped, or, if negative, read again. Without `from`, they are counted from the
+    /// start of the log, as in the lag.
     skipped: Option<i64>,
     /// Whether the requested offset is outside the log, so that the log's start or end is used.
     is_clamped: bool,
@@ -91,7 +92,6 @@ pub(super) async fn reset(
     let old = progress::of_group(&cluster, &group, &known).await?.offsets;
     let plan = Plan { group: &group, known: &known, old: &old, position };
     let scope = plan.scope(&params, &body)?;
-    let call = call.pinned(scope.iter().map(|at| (known.id(&at.topic), old.get(at))).collect::<Vec<_>>())?;
     // In the reset itself the coordinator decides, for each partition.
     if call.dry_run {
         let mut topics: Vec<&str> = scope.iter().map(|at| &*at.topic).collect();
@@ -100,6 +100,8 @@ pub(super) async fn reset(
     }
 
     let new = resolve(&cluster, &plan, plan.targets(&scope, body.previewed_offsets.as_ref())?).await?;
+    let call =
+        call.pinned(new.iter().map(|(at, it)| (known.id(&at.topic), it.from, it.to)).collect::<Vec<_>>())?;
     let left_out: Vec<String> =
         scope.iter().filter(|at| !new.contains_key(*at)).map(ToString::to_string).collect();
     if new.is_empty() {
@@ -139,7 +141,7 @@ async fn resolve(
             partition: at.partition,
             from: reset.from,
             to: reset.to,
-            skipped: reset.skipped(),
+            skipped: reset.skipped().or(reset.log_start.map(|start| reset.to - start)),
             is_clamped: reset.to != reset.requested,
         };
         Some((at, moved))

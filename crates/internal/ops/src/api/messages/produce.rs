@@ -2,6 +2,7 @@
 
 mod admission;
 
+use std::hash::Hash;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -114,6 +115,9 @@ pub(super) struct ProducedRecord {
     header_count: usize,
 }
 
+/// The magic byte and the schema ID.
+const SCHEMA_PREFIX_BYTES: usize = 5;
+
 /// A record's bytes and its destination.
 struct Outgoing {
     topic: String,
@@ -143,7 +147,10 @@ pub(super) async fn produce(
     }
     let record = Outgoing { topic: path.topic, partition: request.partition, key, value, headers };
     let source = record.printed();
-    send(call, record, source).await
+    // The request determines the bytes, except for the IDs of the schemas and the order of a Protobuf map's entries.
+    let schema_id = |field: &Option<Vec<u8>>| field.as_ref()?.first_chunk::<SCHEMA_PREFIX_BYTES>().copied();
+    let previewed = (schema_id(&record.key), schema_id(&record.value));
+    send(call, record, source, previewed).await
 }
 
 pub(super) async fn resend(
@@ -207,11 +214,18 @@ pub(super) async fn resend(
         let consume = consume.option("-o", offset).flag("-c 1 -e -J -X isolation.level=read_uncommitted");
         format!("{consume} | jq -c '{{key, payload, headers}}'")
     };
-    send(call, record, source).await
+    let previewed = (record.key.clone(), record.value.clone());
+    send(call, record, source, previewed).await
 }
 
-/// Sends the record unless this is a dry run. `source` is a command that prints it for `ottla produce -J`.
-async fn send(call: Call, record: Outgoing, source: String) -> Result<Change<ProducedRecord>, ApiError> {
+/// Sends the record unless this is a dry run. `source` is a command that prints it for `ottla produce -J`, and
+/// `previewed` is what must not have changed since a preview.
+async fn send(
+    call: Call,
+    record: Outgoing,
+    source: String,
+    previewed: impl Hash,
+) -> Result<Change<ProducedRecord>, ApiError> {
     let cluster = call.brokers().await?;
     // This also keeps the producer from creating the topic.
     let log = TopicLog::find(cluster.clone(), &record.topic, record.partition).await?;
@@ -221,7 +235,7 @@ async fn send(call: Call, record: Outgoing, source: String) -> Result<Change<Pro
             log.name
         )));
     }
-    let call = call.pinned((log.id, &record.key, &record.value))?;
+    let call = call.pinned((log.id, previewed))?;
     if let Some(topic) = authorized::denied_topic(&cluster, &[&record.topic], authorized::WRITE).await? {
         let why =
             format!("you are not authorized to produce to {topic}: that needs the Write ACL on the topic");

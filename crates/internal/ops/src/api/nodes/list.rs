@@ -218,6 +218,7 @@ async fn features(cluster: &Cluster) -> Result<Vec<FeatureLevel>, ApiError> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
     };
     let response = cluster.any(&request).await?;
     check_code("ApiVersions", response.error_code, None)?;

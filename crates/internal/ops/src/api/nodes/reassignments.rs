@@ -199,8 +199,8 @@ pub(super) async fn cancel(
         if moving.is_empty() {
             return Err(ApiError::new(StatusCode::CONFLICT, "no partition is being reassigned"));
         }
-        let json = reassignment_json(&moving);
-        let (command, call) = (cancel_command(&call, &json).await?, call.pinned(&json)?);
+        // Not pinned to the preview: moves finish all the time, and that must not prevent cancelling the others.
+        let command = cancel_command(&call, &reassignment_json(&moving)).await?;
         let undo = Undo::Cancel(moving.iter().map(MovingPartition::name).collect());
         let warnings = apply(&call, &cluster, undo).await?;
         return Ok(call.change(

@@ -167,7 +167,7 @@ impl ClusterFigures {
             brokers_up: up().count(),
             voters: survey.voters.ids.len(),
             voters_up: survey.quorum.is_some().then(|| survey.voters.up().count()),
-            leader: survey.voters.spare().and(survey.voters.leader),
+            leader: survey.voters.spare().and(survey.voters.leader).filter(|_| !survey.voters.is_hidden),
             topics: topics().count(),
             partitions: topics().map(|topic| topic.partitions.len()).sum(),
             bootstrap_servers: up().take(3).map(|broker| broker.address.clone()).collect(),

@@ -100,6 +100,9 @@ pub(super) async fn register(
             "the subject has a control character, or starts or ends with a space: remove it",
         ));
     }
+    if let Some(character) = ottla_config::look_alike(&subject) {
+        return Err(ApiError::bad_request(format!("the subject has {character}: type the name again")));
+    }
     let path = subject_path("subjects", &subject)?;
     // A reference would reveal a schema that the user may not see.
     let referenced: Vec<&str> = references.iter().map(|reference| &*reference.subject).collect();

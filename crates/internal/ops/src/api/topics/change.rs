@@ -161,7 +161,12 @@ pub(super) async fn delete(
 ) -> Result<Change<TopicDeleted>, ApiError> {
     let (cluster, name) = (call.brokers().await?, at.topic);
     let topic = user_topic(&cluster, &name).await?;
-    let call = call.pinned(topic.topic_id)?;
+    let mut details = Details::default();
+    if call.dry_run || call.target.has("if_state") {
+        details.fetch(&call, &cluster, std::slice::from_ref(&topic), &[Detail::Offsets]).await;
+    }
+    // A topic in use always has more records than in its preview, but one that looked unused must still be so.
+    let call = call.pinned((topic.topic_id, details.records(&topic) == Some(0)))?;
     let command =
         call.command("kafka-topics.sh").await?.flag("--delete").option("--topic", literal_pattern(&name));
     let mut deleted = TopicDeleted {
@@ -172,8 +177,7 @@ pub(super) async fn delete(
         has_permission: true,
     };
     if call.dry_run {
-        let mut details = Details::default();
-        let wanted = [Detail::Sizes, Detail::Offsets, Detail::Policies, Detail::Tiers];
+        let wanted = [Detail::Sizes, Detail::Policies, Detail::Tiers];
         details.fetch(&call, &cluster, std::slice::from_ref(&topic), &wanted).await;
         deleted.remote_bytes = details.tiers.topic(&topic).map(|tier| tier.remote_bytes);
         (deleted.records, deleted.size_bytes) = (details.records(&topic), details.size(&topic).0);

@@ -95,7 +95,6 @@ pub(super) async fn delete(
     let (bound, limits, name) = (body.bound()?, body.limits()?, at.topic);
     let cluster = call.brokers().await?;
     let mut topic = user_topic(&cluster, &name).await?;
-    let call = call.pinned(topic.topic_id)?;
     if let Some(index) = body.partition {
         topic.partitions.retain(|partition| partition.partition_index == index);
         if topic.partitions.is_empty() {
@@ -108,6 +107,8 @@ pub(super) async fn delete(
         return Err(operation.denied());
     }
     let partitions = plan(&call, &cluster, &topic, bound, limits.as_ref()).await?;
+    let call =
+        call.pinned((topic.topic_id, partitions.iter().map(|row| row.new_start_offset).collect::<Vec<_>>()))?;
     let entries: Vec<_> = partitions
         .iter()
         .map(|row| json!({"topic": name, "partition": row.partition, "offset": row.new_start_offset}))

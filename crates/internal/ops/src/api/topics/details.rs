@@ -1,12 +1,13 @@
 //! The facts about topics that their metadata lacks: sizes, offsets, policies, rates and tiered storage.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use ottla_admin::Admin;
 use ottla_base::import;
 use ottla_client::Cluster;
+use ottla_client::overview::reports;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use ottla_status::report::{MissingNode, MissingReason};
+use ottla_status::report::{MissingNode, MissingReason, NodeReport};
 use serde::Serialize;
 
 use super::fan_out::{self, ByPartition, EARLIEST, Gaps, LATEST, TopicData, TopicGap, TopicGapReason};
@@ -40,6 +41,8 @@ pub(super) struct TopicRow {
     under_replicated: usize,
     /// The number of partitions that have a leader but reject writes with `acks=all`.
     under_min_isr: usize,
+    /// The number of partitions with a damaged replica. Brokers report them only to a user with DescribeConfigs on the cluster.
+    damaged: usize,
     /// End offsets minus start offsets, which includes compacted records and transaction markers. Null if a
     /// leader did not respond.
     records: Option<i64>,
@@ -80,6 +83,7 @@ pub(super) enum Detail {
     Offsets,
     Policies,
     Rates,
+    Damage,
     /// Requires `Policies`.
     Tiers,
 }
@@ -93,13 +97,14 @@ pub(super) struct Details {
     ends: ByPartition<i64>,
     policies: HashMap<String, Policy>,
     rates: Option<TopicRates>,
+    damaged: HashMap<String, HashSet<i32>>,
     pub(super) tiers: Tiers,
     pub(super) gaps: Vec<TopicGap>,
 }
 
 impl Details {
     pub(super) const ALL: &[Detail] =
-        &[Detail::Sizes, Detail::Offsets, Detail::Policies, Detail::Rates, Detail::Tiers];
+        &[Detail::Sizes, Detail::Offsets, Detail::Policies, Detail::Rates, Detail::Damage, Detail::Tiers];
 
     /// Fetches the wanted details concurrently, except those of an earlier call.
     pub(super) async fn fetch(
@@ -115,13 +120,24 @@ impl Details {
         let (sized, configured) = (topics_for(Detail::Sizes), topics_for(Detail::Policies));
         let leaders = fan_out::by_leader(topics_for(Detail::Offsets));
         let wants_rates = !topics_for(Detail::Rates).is_empty();
-        let (sizes, starts, ends, policies, rates) = tokio::join!(
+        let wants_damage = !topics_for(Detail::Damage).is_empty();
+        let (sizes, starts, ends, policies, rates, nodes) = tokio::join!(
             sizes(cluster, sized),
             fan_out::offsets(cluster, &leaders, EARLIEST),
             fan_out::offsets(cluster, &leaders, LATEST),
             policies(cluster, configured),
             async { if wants_rates { Some(topic_rates(call, cluster).await) } else { None } },
+            async {
+                if wants_damage {
+                    reports::fetch_all::<NodeReport>(cluster).await
+                } else {
+                    Default::default()
+                }
+            },
         );
+        for replica in nodes.into_values().flatten().flat_map(|node| node.damaged) {
+            self.damaged.entry(replica.topic).or_default().insert(replica.partition);
+        }
         self.sizes.extend(sizes.0);
         self.starts.extend(starts.0);
         self.ends.extend(ends.0);
@@ -184,6 +200,15 @@ impl Details {
         (total, total.is_some() && sizes.contains(&None))
     }
 
+    /// Returns the number of partitions with a damaged replica.
+    pub(super) fn damaged(&self, topic: &str) -> usize {
+        self.damaged.get(topic).map_or(0, HashSet::len)
+    }
+
+    pub(super) fn is_damaged(&self, topic: &str, partition: i32) -> bool {
+        self.damaged.get(topic).is_some_and(|damaged| damaged.contains(&partition))
+    }
+
     pub(super) fn policy(&self, topic: &str) -> Policy {
         self.policies.get(topic).cloned().unwrap_or_default()
     }
@@ -219,6 +244,7 @@ impl Details {
             offline,
             under_replicated,
             under_min_isr,
+            damaged: self.damaged(name),
             records: self.records(topic),
             size_bytes,
             is_size_partial,

@@ -35,7 +35,6 @@ enum TopicSort {
     Name,
     Partitions,
     ReplicationFactor,
-    #[serde(alias = "trouble")]
     Status,
     Size,
     RemoteSize,
@@ -62,7 +61,7 @@ pub(super) struct TopicList {
     all: usize,
     /// The number of partitions of the matching topics.
     partitions: usize,
-    /// The number of matching topics with an offline or under-replicated partition.
+    /// The number of matching topics with an offline, damaged or under-replicated partition.
     unhealthy: usize,
     topics: Vec<TopicRow>,
     gaps: Vec<TopicGap>,
@@ -78,11 +77,11 @@ pub(super) async fn list(call: Call, parameters: TopicListParameters) -> Result<
     topics
         .retain(|topic| (internal || !is_internal(topic)) && name_of(topic).to_lowercase().contains(&search));
     let partitions = topics.iter().map(|topic| topic.partitions.len()).sum();
-    let unhealthy = topics.iter().filter(|topic| unhealthy(topic) != (0, 0)).count();
 
     let by = parameters.sort.unwrap_or(TopicSort::Name);
     let mut details = Details::default();
-    details.fetch(&call, &cluster, &topics, by.needs()).await;
+    details.fetch(&call, &cluster, &topics, &[by.needs(), &[Detail::Damage]].concat()).await;
+    let unhealthy = topics.iter().filter(|topic| status(topic, &details) != (0, 0, 0)).count();
     sort(&mut topics, &details, by, parameters.order);
     let (all, topics) = page(&call.target, 500, 50, topics)?;
     details.fetch(&call, &cluster, &topics, Details::ALL).await;
@@ -102,6 +101,12 @@ impl TopicSort {
             Self::RecordsIn | Self::BytesIn | Self::BytesOut => &[Detail::Rates],
         }
     }
+}
+
+/// Counts the offline, the damaged and the under-replicated partitions.
+fn status(topic: &MetadataResponseTopic, details: &Details) -> (usize, usize, usize) {
+    let (offline, under_replicated) = unhealthy(topic);
+    (offline, details.damaged(name_of(topic)), under_replicated)
 }
 
 /// Sorts topics that are in name order. Ties stay in that order.
@@ -124,7 +129,7 @@ fn sort(topics: &mut [MetadataResponseTopic], details: &Details, by: TopicSort, 
         TopicSort::ReplicationFactor => {
             sort_known_first(topics, order, |topic| Some(replication_factor(topic)))
         }
-        TopicSort::Status => sort_known_first(topics, order, |topic| Some(unhealthy(topic))),
+        TopicSort::Status => sort_known_first(topics, order, |topic| Some(status(topic, details))),
         TopicSort::Size => sort_known_first(topics, order, |topic| details.size(topic).0),
         TopicSort::RemoteSize => {
             sort_known_first(topics, order, |topic| Some(details.tiers.topic(topic)?.remote_bytes))
@@ -171,7 +176,6 @@ mod tests {
     #[test]
     fn numbers_descend_by_default_and_unhealthy_topics_come_first() {
         assert_eq!(sorted("status", None), "cbda");
-        assert_eq!(sorted("trouble", None), "cbda");
         assert_eq!(sorted("partitions", None), "bcda");
         assert_eq!(sorted("name", None), "abcd");
         assert_eq!(sorted("name", Some(TopicOrder::Desc)), "dcba");

@@ -1,6 +1,6 @@
 //! One topic and its partitions.
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 use ottla_status::report::MissingNode;
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +66,8 @@ struct TopicPartitionRow {
     replicas: Vec<i32>,
     in_sync: Vec<i32>,
     offline: Vec<i32>,
+    /// Whether a broker has reported its replica as damaged.
+    is_damaged: bool,
     /// The log start offset.
     first_offset: Option<i64>,
     /// The high watermark.
@@ -97,6 +99,7 @@ pub(super) async fn describe(call: Call, parameters: TopicPageParameters) -> Res
             replicas: partition.replica_nodes,
             in_sync: partition.isr_nodes,
             offline: partition.offline_replicas,
+            is_damaged: details.is_damaged(&name, index),
             first_offset: details.start(&name, index),
             next_offset: details.end(&name, index),
             records: details.partition_records(&name, index),

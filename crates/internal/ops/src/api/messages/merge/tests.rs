@@ -1,7 +1,7 @@
 //! Pages through generated logs, served by a model of a broker's Fetch, and compares with the logs' contents.
 
+use ottla_base::random::Random;
 use ottla_records::control::end_transaction_batch;
-use ottla_records::random::Random;
 use ottla_records::{BatchBuilder, BatchHeader, Compression, NewRecord};
 
 use super::*;
