@@ -16,7 +16,7 @@ use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_protocol::wire::{Message, Reader, Request};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_security::jaas::{Entry, KERBEROS_MODULE};
-use ottla_security::sasl::{SaslMechanism as Mechanism, oauthbearer, plain, scram};
+use ottla_security::sasl::{SaslMechanism, oauthbearer, plain, scram};
 use ottla_security::stores::Settings;
 use ottla_security::tls;
 use parking_lot::RwLock;
@@ -59,7 +59,7 @@ struct Protection {
 
 enum Login {
     Password {
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
         user: String,
         password: String,
         /// Whether `user` and `password` are a delegation token's id and HMAC.
@@ -70,11 +70,11 @@ enum Login {
 }
 
 impl Login {
-    fn mechanism(&self) -> Mechanism {
+    fn mechanism(&self) -> SaslMechanism {
         match self {
             Login::Password { mechanism, .. } => *mechanism,
-            Login::Token(_) => Mechanism::OAuthBearer,
-            Login::Kerberos(_) => Mechanism::Gssapi,
+            Login::Token(_) => SaslMechanism::OAuthBearer,
+            Login::Kerberos(_) => SaslMechanism::Gssapi,
         }
     }
 }
@@ -183,7 +183,8 @@ impl Security {
         if user.is_ascii() && password.is_ascii() {
             return None;
         }
-        let (user, password) = (latin1(user.as_bytes()), latin1(password.as_bytes()));
+        let (user, password) =
+            (latin1(user.as_bytes()).into_owned(), latin1(password.as_bytes()).into_owned());
         let login = Some(Login::Password { mechanism: *mechanism, user, password, by_token: *by_token });
         let tls = protection.tls.as_ref().map(|tls| RwLock::new(tls.read().clone()));
         Some(Security { protection: Some(Arc::new(Protection { tls, login })), ..self.clone() })
@@ -218,12 +219,12 @@ impl Security {
 impl Login {
     fn load(get: Settings<'_>) -> Result<Login, PropertiesError> {
         let name = get("sasl.mechanism").unwrap_or_default();
-        let mechanism = Mechanism::of_name(&name).ok_or_else(|| {
-            let known: Vec<&str> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
+        let mechanism = SaslMechanism::of_name(&name).ok_or_else(|| {
+            let known: Vec<&str> = SaslMechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
             config_error(format!("sasl.mechanism={name} is not supported: use one of {}", known.join(", ")))
         })?;
         let text = get("sasl.jaas.config").filter(|text| !text.is_empty()).ok_or_else(|| {
-            if mechanism == Mechanism::Gssapi {
+            if mechanism == SaslMechanism::Gssapi {
                 return config_error(format!(
                     "sasl.mechanism=GSSAPI needs a Kerberos login: set sasl.jaas.config={KERBEROS_MODULE} required \
                      useTicketCache=true; (or useKeyTab=true with keyTab and principal), or choose another mechanism"
@@ -233,12 +234,12 @@ impl Login {
         })?;
         let entry =
             Entry::parse(&text).map_err(|error| config_error(format!("sasl.jaas.config: {error}")))?;
-        if mechanism == Mechanism::OAuthBearer {
+        if mechanism == SaslMechanism::OAuthBearer {
             return Tokens::load(entry, get)
                 .map(|tokens| Login::Token(Box::new(tokens)))
                 .map_err(config_error);
         }
-        if mechanism == Mechanism::Gssapi {
+        if mechanism == SaslMechanism::Gssapi {
             let tickets =
                 Tickets::load(&entry, get).map_err(|error| config_error(format!("Kerberos: {error}")))?;
             return Ok(Login::Kerberos(tickets));
@@ -248,7 +249,7 @@ impl Login {
             value.ok_or_else(|| config_error(format!("sasl.jaas.config has no {key}")))
         };
         let by_token = entry.option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        if by_token && mechanism == Mechanism::Plain {
+        if by_token && mechanism == SaslMechanism::Plain {
             return Err(config_error(
                 "sasl.jaas.config: tokenauth=true requires SCRAM: set sasl.mechanism=SCRAM-SHA-256 or SCRAM-SHA-512",
             ));
@@ -313,7 +314,7 @@ impl Protection {
             Login::Token(tokens) => return exchange.bearer(tokens).await,
             Login::Kerberos(tickets) => return exchange.kerberos(tickets, server).await,
         };
-        let Mechanism::Scram(hash) = mechanism else {
+        let SaslMechanism::Scram(hash) = mechanism else {
             return Ok(exchange.token(plain::message(user, password)).await?.1);
         };
         let nonce = format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple());

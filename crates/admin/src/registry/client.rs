@@ -1,6 +1,6 @@
 //! Sends requests to a schema registry, and words their errors.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_client::HttpEndpoint;
 use ottla_security::stores::Settings;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -70,14 +71,8 @@ pub fn subject_path(collection: &str, subject: &str) -> Result<String, RegistryE
     if matches!(subject, "" | "." | "..") {
         return Err(RegistryError::InvalidSubject);
     }
-    let mut path = format!("/{collection}/");
-    for byte in subject.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => path.push(char::from(byte)),
-            false => drop(write!(path, "%{byte:02X}")),
-        }
-    }
-    Ok(path)
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    Ok(format!("/{collection}/{}", utf8_percent_encode(subject, RESERVED)))
 }
 
 /// What a client sends in the `Authorization` header.

@@ -59,7 +59,6 @@ pub struct ParseError(&'static str);
 
 /// The value of [`STATE_KEY`]: `PHASE/OWNER/SOURCE_TOPIC_ID`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ImportState {
     /// The progress.
     pub phase: Phase,

@@ -6,6 +6,7 @@ pub mod config_list;
 pub mod ids;
 pub mod import;
 pub mod mutant;
+pub mod percent;
 pub mod random;
 pub mod sort;
 pub mod uuid_text;

@@ -64,16 +64,6 @@ pub fn load_config(path: &Path, overrides: &[(String, String)]) -> Result<Loaded
     })
 }
 
-/// Like [`load_config`], with the error as text.
-///
-/// # Errors
-///
-/// Fails if the file cannot be read or the configuration is invalid.
-#[deprecated(note = "use `load_config`, which returns a typed error")]
-pub fn load(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, String> {
-    load_config(path, overrides).map_err(|error| error.to_string())
-}
-
 /// Like [`load_config`], for commands that report an invalid configuration themselves.
 ///
 /// # Errors
@@ -178,7 +168,7 @@ pub fn in_use(dir: &str) -> String {
     if dir.is_ascii() || is_formatted(dir) {
         return dir.to_owned();
     }
-    let of_kafka = text::latin1(dir.as_bytes());
+    let of_kafka = text::latin1(dir.as_bytes()).into_owned();
     if is_formatted(&of_kafka) { of_kafka } else { dir.to_owned() }
 }
 
@@ -221,7 +211,7 @@ mod tests {
         let temp = tempfile::tempdir().expect("a directory");
         let file = temp.path().join("server.properties");
         let (written, other) = (temp.path().join("데이터"), temp.path().join("새로"));
-        let kafka = temp.path().join(text::latin1("데이터".as_bytes()));
+        let kafka = temp.path().join(&*text::latin1("데이터".as_bytes()));
         let dirs = format!("{},{}", written.display(), other.display());
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\

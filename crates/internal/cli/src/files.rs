@@ -1,6 +1,8 @@
 //! Reads user-supplied files (JSON plans, CSV offsets, payloads) as spreadsheets, editors and shells save
 //! them. Each reader is as lenient as Apache Kafka's.
 
+use encoding_rs::{Encoding, UTF_8};
+pub use ottla_config::text::UTF8_MARK;
 use ottla_config::text::{self, DecodeError};
 use serde_json::{Deserializer, Value};
 
@@ -15,12 +17,9 @@ pub fn read(path: &str) -> Result<String, ToolException> {
 /// Reads a JSON file. Invalid text after the first JSON value is ignored.
 pub fn read_json(path: &str) -> Result<String, ToolException> {
     let bytes = bytes(path)?;
-    text::decode(&bytes).map(|text| text.into_owned()).or_else(|error| {
-        let before = bytes.get(..error.readable).map(text::decode);
-        match before {
-            Some(Ok(before)) if first_json(&before).is_ok() => Ok(before.into_owned()),
-            _ => Err(no_text(path, &error)),
-        }
+    text::decode(&bytes).map(|text| text.into_owned()).or_else(|error| match first_json(&error.readable) {
+        Ok(_) => Ok(error.readable),
+        Err(_) => Err(no_text(path, &error)),
     })
 }
 
@@ -72,18 +71,15 @@ pub enum Beginning {
     Unknown,
 }
 
-/// The UTF-8 byte-order mark.
-pub const MARK: &[u8] = b"\xef\xbb\xbf";
-
 impl Beginning {
     /// Detects the byte-order mark from the first bytes.
     pub fn of(bytes: &[u8]) -> Beginning {
-        match bytes {
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Beginning::Wide,
-            [0xff] | [0xfe] => Beginning::Unknown,
-            _ if bytes.starts_with(MARK) => Beginning::Marked,
-            _ if MARK.starts_with(bytes) => Beginning::Unknown,
-            _ => Beginning::Text,
+        match Encoding::for_bom(bytes) {
+            Some((encoding, _)) if encoding == UTF_8 => Beginning::Marked,
+            Some(_) => Beginning::Wide,
+            // No mark has an ASCII character, so a short line that is typed does not wait for more.
+            None if bytes.len() < UTF8_MARK.len() && !bytes.iter().any(u8::is_ascii) => Beginning::Unknown,
+            None => Beginning::Text,
         }
     }
 }
@@ -96,7 +92,7 @@ fn bytes(path: &str) -> Result<Vec<u8>, ToolException> {
 }
 
 fn no_text(path: &str, error: &DecodeError) -> ToolException {
-    unread(path).caused(&format!("    cause: line {}: {}", error.line, error.advice(path)))
+    unread(path).caused(&format!("    cause: line {}: {}", error.line(), error.advice(path)))
 }
 
 fn unread(path: &str) -> ToolException {

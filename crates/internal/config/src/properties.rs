@@ -1,7 +1,7 @@
 //! A `.properties` parser with the semantics of `java.util.Properties`. It also keeps line numbers, entry
 //! order and overwritten entries.
 //!
-//! UTF-8 and UTF-16 are detected, with or without a byte-order mark. Anything else is read as ISO-8859-1, as
+//! A file is UTF-8, or UTF-16 with a byte order mark. Anything else is read as ISO-8859-1, as
 //! in Java.
 
 use std::fmt::Write as _;
@@ -47,7 +47,8 @@ impl Properties {
     /// misread.
     pub fn parse(file: &str, bytes: &[u8]) -> Result<Self, PropertiesError> {
         let refused = |line, what| PropertiesError { file: file.to_owned(), line, what };
-        let text = text::decode_properties(bytes).map_err(|error| refused(error.line, error.what))?;
+        let text =
+            text::decode_properties(bytes).map_err(|error| refused(error.line(), text::MALFORMED_UTF16))?;
         if let Some(at) = text.find('\0') {
             let line = text[..at].matches('\n').count() + 1;
             return Err(refused(u32::try_from(line).unwrap_or(u32::MAX), MIXED_ENCODING));
@@ -275,7 +276,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
 const MALFORMED: &str =
     "malformed \\uXXXX escape: four hexadecimal digits must follow \\u; write \\\\u for a backslash";
 
-const MIXED_ENCODING: &str = "from here on the file is UTF-16, as PowerShell's >> writes it, and UTF-8 before; save the whole file as UTF-8";
+const MIXED_ENCODING: &str = "from here on the file is UTF-16 without a byte order mark, as PowerShell's >> writes it; save the whole file as UTF-8";
 
 fn flush_units(units: &mut Vec<u16>, out: &mut String) {
     if !units.is_empty() {

@@ -1,115 +1,69 @@
-//! Decodes user-edited text files. Notepad and Excel add a byte-order mark, PowerShell writes UTF-16, and old
-//! editors use the local code page.
+//! Decodes user-edited text files. Notepad and Excel add a byte order mark, and PowerShell writes UTF-16 with one.
 
 use std::borrow::Cow;
 
+use encoding_rs::UTF_8;
+
 /// Bytes that cannot be read as text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {}", self.advice("FILE"))]
+#[error("line {}: {}", self.line(), self.advice("FILE"))]
 pub struct DecodeError {
-    /// The line (from 1) with the first byte that cannot be read.
-    pub line: u32,
-    /// The encoding problem and how to fix it.
-    pub what: &'static str,
-    /// Whether the file looks like UTF-16 but is malformed.
+    /// The text before the first byte that cannot be read.
+    pub readable: String,
+    /// Whether the file starts with the byte order mark of UTF-16.
     pub is_utf16: bool,
-    /// The length of the valid UTF-8 prefix, including any byte-order mark.
-    pub readable: usize,
 }
 
 impl DecodeError {
+    /// Returns the line (from 1) with the first byte that cannot be read.
+    #[must_use]
+    pub fn line(&self) -> u32 {
+        u32::try_from(self.readable.matches('\n').count() + 1).unwrap_or(u32::MAX)
+    }
+
     /// Returns the advice for `file`, with a conversion command if one applies.
     #[must_use]
     pub fn advice(&self, file: &str) -> String {
         match self.is_utf16 {
-            true => self.what.to_owned(),
-            false => format!("{}, or: iconv -f ENCODING -t UTF-8 {file}", self.what),
+            true => MALFORMED_UTF16.to_owned(),
+            false => format!("{NOT_UTF8}, or: iconv -f ENCODING -t UTF-8 {file}"),
         }
     }
 }
 
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 const NOT_UTF8: &str = "this is not UTF-8, in which the file is read; save it as UTF-8";
-const MALFORMED_UTF16: &str = "the file is UTF-16, and broken here; save it as UTF-8";
+pub(crate) const MALFORMED_UTF16: &str = "the file is UTF-16, and broken here; save it as UTF-8";
 
-/// The text of a file: UTF-8 with or without a mark, or UTF-16 of either byte order.
+/// Returns the text of a file, which is UTF-8 unless its byte order mark says UTF-16.
 ///
 /// # Errors
-/// It is neither.
+/// The file is malformed in that encoding.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
-    if let Some((order, bytes)) = utf16(bytes) {
-        return wide(order, bytes).map(Cow::Owned);
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if !is_malformed {
+        return Ok(text);
     }
-    let text =
-        std::str::from_utf8(bytes).map(|text| Cow::Borrowed(text.strip_prefix('\u{feff}').unwrap_or(text)));
-    text.map_err(|error| {
-        let readable = error.valid_up_to();
-        let before = bytes[..readable].iter().filter(|&&byte| byte == b'\n').count();
-        DecodeError { line: line_after(before), what: NOT_UTF8, is_utf16: false, readable }
-    })
+    let readable = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default().to_owned();
+    Err(DecodeError { readable, is_utf16: encoding != UTF_8 })
 }
 
-/// Like [`decode`], but input that is neither UTF-8 nor UTF-16 is read as ISO-8859-1, as Java reads `.properties` files.
+/// Like [`decode`], but a file that is not UTF-8 is ISO-8859-1, as the format of `.properties` files defines.
 ///
 /// # Errors
 /// The file is UTF-16 and broken.
 pub fn decode_properties(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     match decode(bytes) {
         Err(DecodeError { is_utf16: false, .. }) => {
-            let bytes = bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes);
-            Ok(latin1(bytes).into())
+            Ok(latin1(bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)))
         }
         other => other,
     }
 }
 
-/// Decodes ISO-8859-1.
-#[must_use]
-pub fn latin1(bytes: &[u8]) -> String {
-    bytes.iter().map(|&byte| char::from(byte)).collect()
-}
+/// The byte order mark of UTF-8.
+pub const UTF8_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Returns whether the first bytes of a stream indicate UTF-16.
-#[must_use]
-pub fn is_utf16(bytes: &[u8]) -> bool {
-    utf16(bytes).is_some()
-}
-
-/// A byte order, as the function that decodes a UTF-16 code unit.
-type Order = fn([u8; 2]) -> u16;
-
-/// Detects UTF-16 and returns the byte order and the data after the byte-order mark. Without a mark it relies
-/// on the zero bytes beside the first characters, which other encodings do not have.
-fn utf16(bytes: &[u8]) -> Option<(Order, &[u8])> {
-    match *bytes {
-        [0xff, 0xfe, ..] => Some((u16::from_le_bytes, &bytes[2..])),
-        [0xfe, 0xff, ..] => Some((u16::from_be_bytes, &bytes[2..])),
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] => Some((u16::from_le_bytes, bytes)),
-        [0, 1..=0x7f, 0, 1..=0x7f, ..] => Some((u16::from_be_bytes, bytes)),
-        _ => None,
-    }
-}
-
-fn wide(order: Order, bytes: &[u8]) -> Result<String, DecodeError> {
-    let (pairs, half) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    let broken = |text: &str| {
-        let line = line_after(text.matches('\n').count());
-        DecodeError { line, what: MALFORMED_UTF16, is_utf16: true, readable: 0 }
-    };
-    for letter in char::decode_utf16(pairs.iter().map(|pair| order(*pair))) {
-        text.push(letter.map_err(|_| broken(&text))?);
-    }
-    if half.is_empty() { Ok(text) } else { Err(broken(&text)) }
-}
-
-fn line_after(ends: usize) -> u32 {
-    u32::try_from(ends).unwrap_or(u32::MAX).saturating_add(1)
-}
-
-/// Deprecated name of [`DecodeError`].
-#[deprecated(note = "renamed to `DecodeError`")]
-pub type NotText = DecodeError;
+pub use encoding_rs::mem::decode_latin1 as latin1;
 
 #[cfg(test)]
 mod tests {
@@ -128,8 +82,6 @@ mod tests {
             marked.as_bytes().to_vec(),
             saved(&marked, u16::to_le_bytes),
             saved(&marked, u16::to_be_bytes),
-            saved(text, u16::to_le_bytes),
-            saved(text, u16::to_be_bytes),
         ];
         for bytes in ways {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{:x?}", &bytes[..4]);
@@ -142,13 +94,13 @@ mod tests {
     #[test]
     fn undecodable_text_is_reported_with_its_line() {
         let error = decode(b"t,0,1\ncaf\xe9,0,2\n").unwrap_err();
-        assert_eq!((error.line, error.readable), (2, 9));
+        assert_eq!((error.line(), &*error.readable), (2, "t,0,1\ncaf"));
         assert!(error.to_string().contains("UTF-8"), "{error}");
         assert_eq!(decode_properties(b"a\ncaf\xe9").as_deref(), Ok("a\ncafé"));
-        let mut cut = saved("a=1\nb=2", u16::to_le_bytes);
+        let mut cut = saved("\u{feff}a=1\nb=2", u16::to_le_bytes);
         cut.pop();
         let error = decode_properties(&cut).unwrap_err();
-        assert_eq!(error.line, 2);
+        assert_eq!(error.line(), 2);
         assert!(error.to_string().contains("UTF-16"), "{error}");
     }
 }

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use ottla_base::percent;
+
 /// A percent-decoded request target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
@@ -58,23 +60,10 @@ impl Target {
 
 /// Decodes `%XX`, and `+` if `plus` is set.
 fn decoded(text: &str, plus: bool) -> Option<Cow<'_, str>> {
-    let is_plain = !text.contains(['%', '+']);
-    if is_plain || !plus && !text.contains('%') {
-        return Some(text.into());
+    if plus && text.contains('+') {
+        return Some(percent::decode(&text.replace('+', " "))?.into_owned().into());
     }
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        out.push(match byte {
-            b'%' => {
-                let mut digit = || char::from(rest.next()?).to_digit(16);
-                (digit()? * 16 + digit()?) as u8
-            }
-            b'+' if plus => b' ',
-            byte => byte,
-        });
-    }
-    String::from_utf8(out).ok().map(Cow::Owned)
+    percent::decode(text)
 }
 
 #[cfg(test)]

@@ -275,16 +275,8 @@ fn context_name(text: &str) -> Result<String, Response> {
 
 /// Decodes a segment of a path, in which `+` is not a space.
 fn decode(segment: &str) -> Result<Cow<'_, str>, Response> {
-    if !segment.contains('%') {
-        return Ok(segment.into());
-    }
-    let invalid = || Response::error(code::BAD_REQUEST, "The path is not percent-encoded UTF-8.");
-    let (mut decoded, mut bytes) = (Vec::new(), segment.bytes());
-    while let Some(byte) = bytes.next() {
-        let mut digit = || bytes.next().and_then(|digit| char::from(digit).to_digit(16)).ok_or_else(invalid);
-        decoded.push(if byte == b'%' { (digit()? * 16 + digit()?) as u8 } else { byte });
-    }
-    String::from_utf8(decoded).map(Cow::Owned).map_err(|_| invalid())
+    ottla_base::percent::decode(segment)
+        .ok_or_else(|| Response::error(code::BAD_REQUEST, "The path is not percent-encoded UTF-8."))
 }
 
 impl Query {

@@ -121,7 +121,8 @@ impl<'a> Resolver<'a> {
     pub(super) fn resolve_strictly(&mut self, from: Place<'a>, reference: &str) -> Result<Place<'a>, String> {
         let (name, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let resource = if name.is_empty() { from.resource } else { self.find(from, name)? };
-        let target = self.lookup(resource, &percent_decoded(fragment));
+        let target =
+            self.lookup(resource, &percent_encoding::percent_decode_str(fragment).decode_utf8_lossy());
         target.ok_or_else(|| format!("the target of the $ref \"{reference}\" does not exist"))
     }
 
@@ -149,7 +150,8 @@ impl<'a> Resolver<'a> {
             "" => [from.resource, self.resources[from.resource].document],
             _ => [self.find(from, name).ok()?; 2],
         };
-        let spellings = [percent_decoded(fragment), percent_decoded(&fragment.replace('+', " "))];
+        let spellings = [fragment, &fragment.replace('+', " ")]
+            .map(|text| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned());
         let find = |resource: usize, fragment: &str| {
             let renamed =
                 || self.lookup(resource, &format!("/definitions/{}", fragment.strip_prefix("/$defs/")?));
@@ -301,20 +303,4 @@ fn join(base: &str, name: &str) -> Result<String, String> {
 fn meta_schema(name: &str) -> Option<&'static Value> {
     let uri = uri::from_str(name).ok().filter(|_| name.contains("//json-schema.org/"))?;
     Some(referencing::SPECIFICATIONS.resolver(uri).lookup("").ok()?.contents())
-}
-
-fn percent_decoded(text: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    while let Some(first) = rest.split_off_first() {
-        if let (b'%', [high, low, after @ ..]) = (first, rest)
-            && let (Some(high), Some(low)) = (digit(high), digit(low))
-        {
-            bytes.push((high * 16 + low) as u8);
-            rest = after;
-        } else {
-            bytes.push(*first);
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

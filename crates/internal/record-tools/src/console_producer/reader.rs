@@ -1,6 +1,6 @@
 //! Splits standard input into lines, and lines into headers, key and value.
 
-use ottla_cli::files::{Beginning, MARK};
+use ottla_cli::files::{Beginning, UTF8_MARK};
 use ottla_records::Header;
 
 /// An input buffer that yields lines ended by `\n`, `\r` or `\r\n`, as in Java.
@@ -50,7 +50,7 @@ impl Lines {
     pub(super) fn begin(&mut self) -> Beginning {
         let beginning = Beginning::of(&self.bytes[self.start..]);
         if beginning == Beginning::Marked {
-            self.start += MARK.len();
+            self.start += UTF8_MARK.len();
             self.looked = self.looked.max(self.start);
         }
         beginning

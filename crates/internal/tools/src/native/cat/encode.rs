@@ -1,7 +1,7 @@
 //! `ottla produce --key-schema` and `--value-schema`: encodes JSON with a schema of the registry.
 
 use ottla_admin::registry::Part;
-use ottla_cli::files::MARK;
+use ottla_cli::files::UTF8_MARK;
 use ottla_client::Properties;
 use ottla_schemas::Schema;
 
@@ -69,7 +69,7 @@ impl Encoders {
     pub(super) fn encode(&self, part: Part, json: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
         let encoder = if part == Part::Key { &self.key } else { &self.value };
         let (Some(Encoder { id, schema, name }), Some(json)) = (encoder, json) else { return Ok(None) };
-        let json = std::str::from_utf8(json.strip_prefix(MARK).unwrap_or(json));
+        let json = std::str::from_utf8(json.strip_prefix(UTF8_MARK).unwrap_or(json));
         let json = json.map_err(|_| format!("the {part} is not UTF-8"))?;
         let payload =
             schema.encode(json).map_err(|why| format!("the {part} does not match {name}: {why}"))?;

@@ -7,7 +7,10 @@ use ottla_cli::stdio::without_controls;
 use serde_json::json;
 
 use super::input::{FileOptions, Selector};
-use super::{Context, fetch, indented, lines, parse};
+use super::{Context, fetch, indented, parse};
+
+/// After this time, the rest of a changed region is shown as replaced.
+const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
@@ -56,10 +59,9 @@ pub(super) async fn run(context: &Context<'_>, arguments: &Arguments) -> Result<
         }
     };
     let from = format!("{subject}:{from}");
-    let hunks = lines::unified(
-        &printed(client, &old, subject, &from).await,
-        &printed(client, &new, subject, &to).await,
-    );
+    let (old, new) = (printed(client, &old, subject, &from).await, printed(client, &new, subject, &to).await);
+    let diff = similar::TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(&old, &new);
+    let hunks = diff.unified_diff().to_string();
     context.print(&json!({"from": from, "to": to, "equal": hunks.is_empty(), "diff": hunks}), || {
         let text = match hunks.is_empty() {
             true => format!("{from} and {to} do not differ\n"),
@@ -82,5 +84,5 @@ async fn printed(client: &RegistryClient, source: &SchemaSource, subject: &str, 
     };
     let references =
         source.references.iter().map(|it| format!("reference {}={}:{}\n", it.name, it.subject, it.version));
-    references.collect::<String>() + &indented(source.format, &text)
+    references.collect::<String>() + indented(source.format, &text).trim_end() + "\n"
 }

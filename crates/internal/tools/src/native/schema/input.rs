@@ -75,12 +75,12 @@ fn reference(text: &str) -> Result<Reference, String> {
 }
 
 impl FileOptions {
-    /// Reads a schema file in UTF-8 or UTF-16, with or without a byte order mark, and with any line endings.
+    /// Reads a schema file in UTF-8, or in UTF-16 with a byte order mark, with any line endings.
     pub(super) fn read(&self, path: &Path) -> Result<SchemaSource, String> {
         let name = path.display().to_string();
         let bytes = std::fs::read(path).map_err(|error| format!("{name}: {error}"))?;
         let text = ottla_config::text::decode(&bytes);
-        let text = text.map_err(|error| format!("{name}: line {}: {}", error.line, error.advice(&name)))?;
+        let text = text.map_err(|error| format!("{name}: line {}: {}", error.line(), error.advice(&name)))?;
         let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         let format = match (self.format, extension.as_str()) {
             (Some(SchemaType::Avro), _) | (None, "avsc" | "avro") => Format::Avro,

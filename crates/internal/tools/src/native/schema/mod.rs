@@ -5,7 +5,6 @@ mod connect;
 mod delete;
 mod diff;
 mod input;
-mod lines;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
