@@ -20,9 +20,9 @@ const UNPUBLISHED: [&str; 6] =
     ["cluster", "ottla-basic-tests", "ottla-harness", "ottla-sim", "ottla-system-tests", "xtask"];
 /// Crates whose README programs are built but not run: they need a configuration, a cluster, the binary or
 /// input, or never exit.
-const ONLY_BUILT: [&str; 6] = ["admin", "broker", "client", "local-cluster", "ops", "record-tools"];
+const ONLY_BUILT: [&str; 5] = ["admin", "client", "local-cluster", "ops", "record-tools"];
 /// Crates that are also tested as git dependencies. The files are the same, so a sample is enough.
-const FROM_GIT: [&str; 5] = ["log", "quorum", "raft", "raft-grpc", "records"];
+const FROM_GIT: [&str; 6] = ["broker", "log", "protocol", "raft", "raft-grpc", "records"];
 /// Crates that need no C compiler.
 const PURE_RUST: [&str; 3] = ["raft", "replication", "metadata"];
 /// The third-party dependencies of the README programs.

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use ottla_base::uuid_text;
 use ottla_cli::config_file;
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
-use ottla_records::uuid_text;
 
 use super::arguments;
 

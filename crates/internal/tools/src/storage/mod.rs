@@ -4,20 +4,15 @@ mod arguments;
 mod features;
 mod format;
 mod info;
-mod locks;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use ottla_base::uuid_text;
 use ottla_cli::runtime;
-use ottla_records::uuid_text;
 
 pub(crate) use arguments::about_mapped_release;
-pub(crate) use format::own_voter;
-pub use format::{
-    DirectoryNameError, FormatError, FormatPlan, Formatted, Voters, check_directory_name, format,
-};
-pub use locks::DirectoryLocks;
+pub use ottla_format::{FormatError, FormatPlan, Formatted, Voters, format};
 
 use arguments::Command;
 
@@ -44,17 +39,3 @@ pub fn run(args: &[OsString]) -> ExitCode {
         ExitCode::from(1)
     })
 }
-
-/// Like [`check_directory_name`], with the error as text.
-///
-/// # Errors
-///
-/// Fails if the name looks like a mistake.
-#[deprecated(note = "use `check_directory_name`, which returns a typed error")]
-pub fn meant(dir: &str) -> Result<(), String> {
-    check_directory_name(dir).map_err(|error| error.to_string())
-}
-
-/// Deprecated name of [`DirectoryLocks`].
-#[deprecated(note = "renamed to `DirectoryLocks`")]
-pub type Hold = DirectoryLocks;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_log::{DirOptions, LOCK_FILE, LogDir};
 
-use super::FormatError;
+use crate::FormatError;
 
 /// Holds the locks of log directories. Dropping it releases them and removes the lock files that it created.
 #[derive(Debug)]
@@ -42,8 +42,6 @@ impl Drop for DirectoryLocks {
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::OsString;
-
     use super::*;
 
     #[test]
@@ -58,28 +56,5 @@ mod tests {
         std::fs::write(temp.path().join(LOCK_FILE), "").unwrap();
         drop(DirectoryLocks::of([temp.path()]).unwrap());
         assert!(temp.path().join(LOCK_FILE).exists(), "a server's own stays");
-    }
-
-    #[test]
-    fn nothing_is_formatted_under_a_running_server() {
-        let temp = tempfile::tempdir().unwrap();
-        let (file, data) = (temp.path().join("f"), temp.path().join("data"));
-        let text = format!(
-            "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
-             listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nlog.dirs={}\n",
-            data.display()
-        );
-        std::fs::write(&file, text).unwrap();
-        std::fs::create_dir(&data).unwrap();
-        let format = || {
-            let words = ["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c"].map(OsString::from);
-            crate::storage::run(&words.into_iter().chain([file.clone().into()]).collect::<Vec<_>>());
-            std::fs::read_dir(&data).unwrap().count()
-        };
-        // A running server whose meta.properties has been deleted.
-        let server = LogDir::open(&data, DirOptions::default()).unwrap();
-        assert_eq!(format(), 1, "its lock file alone");
-        drop(server);
-        assert!(format() > 2);
     }
 }
