@@ -16,7 +16,6 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use anyhow::{Result, bail};
-use ottla_harness::build;
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
@@ -84,17 +83,6 @@ fn run(words: &[&str]) -> Result<()> {
         ["codegen", "--check"] => codegen::run(true),
         ["sim", rest @ ..] => sim::run(rest),
         ["dist", rest @ ..] => dist::command(rest),
-        ["order", target @ ..] if target.len() < 2 => {
-            eprintln!(
-                "warning: `order` is deprecated and builds the ordinary release binary; use `cargo xtask dist`"
-            );
-            let built = build::binary(target.first().copied())?;
-            let copy = ottla_harness::process::target().join("order/ottla");
-            std::fs::create_dir_all(copy.with_file_name(""))?;
-            std::fs::copy(built, &copy)?;
-            println!("{}", copy.display());
-            Ok(())
-        }
         ["bench" | "chaos" | "compat" | "docs" | "fuzz" | "it" | "peers", ..] => system_tests::exec(words),
         ["help" | "--help" | "-h"] => {
             print!("{USAGE}");

@@ -5,7 +5,6 @@ mod balancer;
 mod config;
 mod controller;
 mod coordinator;
-mod deprecated;
 mod dispatch;
 mod event_loop;
 mod fetch;
@@ -37,11 +36,11 @@ mod storage;
 mod tier;
 
 pub use config::loggers::{LogLevel, LoggingController, set_logging_controller};
-#[allow(deprecated)]
-pub use deprecated::{Door, FigureKind, Observation, Tell};
 pub use lifecycle::Phase;
 pub use lifecycle::supervise::is_panic_caught;
 pub use node::Node;
+pub use ottla_config::NodeConfig;
+pub use ottla_format::{FormatError, FormatPlan, Formatted, Voters, format};
 pub use ottla_status::{
     Family, HistogramSample, MetricSink, MetricType, NodeStatus, RestartCheck, SaslListener, State,
 };

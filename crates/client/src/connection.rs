@@ -529,14 +529,6 @@ fn io_error(host: &str, port: u16, error: &std::io::Error) -> ConnectError {
     ConnectError::Io { host, port, kind, message }
 }
 
-impl Options {
-    /// Deprecated name of [`Options::connect_timeout_after`].
-    #[deprecated(note = "renamed to `connect_timeout_after`")]
-    pub fn patience(&self, failures: u32) -> Duration {
-        self.connect_timeout_after(failures)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

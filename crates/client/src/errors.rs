@@ -174,11 +174,3 @@ fn unsupported_version(api: ApiKey, wanted: (i16, i16), supported: Option<(i16, 
         None => format!("the server does not support {api}"),
     }
 }
-
-impl ConnectError {
-    /// Deprecated name of [`ConnectError::authentication_error`].
-    #[deprecated(note = "renamed to `authentication_error`")]
-    pub fn denial(&self) -> Option<&str> {
-        self.authentication_error()
-    }
-}

@@ -52,6 +52,7 @@ pub(crate) async fn handshake(connection: &Connection) -> Result<Versions, CallE
     let request = ApiVersionsRequest {
         client_software_name: "ottla".to_owned(),
         client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..Default::default()
     };
     let mut version = FIRST;
     let body = connection.exchange(connection.encode(version, &request)?, None).await?;

@@ -321,38 +321,3 @@ fn causes(error: reqwest::Error) -> String {
     let chain = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
-
-/// Deprecated name of [`HttpEndpoint`].
-#[deprecated(note = "renamed to `HttpEndpoint`")]
-pub type Site = HttpEndpoint;
-
-impl HttpEndpoint {
-    /// Like [`HttpEndpoint::new`], with the error as a string.
-    #[deprecated(note = "use `new`, which returns a typed error")]
-    pub fn of(url: &str, get: Settings<'_>) -> Result<HttpEndpoint, String> {
-        HttpEndpoint::new(url, get).map_err(|error| error.to_string())
-    }
-
-    /// Like [`HttpEndpoint::fetch`], with the error as a string.
-    #[deprecated(note = "use `fetch`, which returns a typed error")]
-    pub async fn get(&self) -> Result<String, String> {
-        self.fetch().await.map_err(|error| error.to_string())
-    }
-
-    /// Like [`HttpEndpoint::post_form`], with the error as a string.
-    #[deprecated(note = "use `post_form`, which returns a typed error")]
-    pub async fn post(&self, authorization: &str, form: String) -> Result<String, String> {
-        self.post_form(authorization, &form).await.map_err(|error| error.to_string())
-    }
-}
-
-/// Like [`fetch_http`], with the error as a string.
-#[deprecated(note = "use `fetch_http`, which returns a typed error")]
-pub async fn http_get(
-    address: SocketAddr,
-    path: &str,
-    max_bytes: usize,
-    deadline: Duration,
-) -> Result<(u16, String), String> {
-    get_direct(address, path, max_bytes, deadline).await
-}

@@ -203,22 +203,6 @@ fn parse_response(response: DescribeConfigsResponse) -> Result<Vec<InFlightEntry
     held.ok_or_else(|| "the response is malformed".to_owned())
 }
 
-/// Deprecated name of [`InFlightEntry`].
-#[deprecated(note = "renamed to `InFlightEntry`")]
-pub type Held = InFlightEntry;
-
-impl InFlight {
-    /// Deprecated name of [`InFlight::fetch`].
-    #[deprecated(note = "renamed to `fetch`")]
-    pub async fn ask(
-        cluster: &Cluster,
-        group: &str,
-        partitions: &[TopicPartition],
-    ) -> Result<InFlight, ClusterError> {
-        InFlight::fetch(cluster, group, partitions).await
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -43,9 +43,3 @@ pub use properties::{Properties, PropertiesError, Role, Unknown};
 pub use security::Security;
 pub use share_consumer::{AcknowledgeOutcome, AcknowledgeType, ShareConsumer, SharedRecords};
 pub use tasks::TaskSet;
-
-#[allow(deprecated)]
-pub use {
-    cluster::Answer,
-    http::{Site, http_get},
-};

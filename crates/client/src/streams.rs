@@ -15,12 +15,6 @@ pub struct UnknownSubtopology {
     pub id: String,
 }
 
-/// Like [`source_partitions`], with the id of the unknown subtopology as the error.
-#[deprecated(note = "use `source_partitions`, which returns a typed error")]
-pub fn read_by(topology: Option<&Topology>, tasks: &[TaskIds]) -> Result<BTreeSet<TopicPartition>, String> {
-    source_partitions(topology, tasks).map_err(|error| error.id)
-}
-
 /// Returns the source and repartition partitions that `tasks` read, according to the topology from
 /// StreamsGroupDescribe.
 ///

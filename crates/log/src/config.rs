@@ -1,6 +1,6 @@
 //! The storage-related subset of a topic's configuration.
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// The configuration of one log (Kafka: `LogConfig`). Each field names its config key. Values are not
 /// validated.

@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_records::ids::{LeaderEpoch, Offset};
+use ottla_base::ids::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
 
 use crate::dir::{decode_pairs, encode_pairs};

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ottla_records::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use ottla_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
 /// A storage error. A broker reports all variants except [`Error::OffsetOutOfRange`] as
 /// `KAFKA_STORAGE_ERROR`.

@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 use ottla_platform::device_id;
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
 use parking_lot::{Condvar, Mutex};
 use smallvec::SmallVec;
 

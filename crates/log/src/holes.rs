@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// A part of a segment whose batches are missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,7 +14,6 @@
 
 mod commit_log;
 mod config;
-mod deprecated;
 mod dir;
 pub mod disk_space;
 mod epochs;
@@ -38,8 +37,6 @@ mod walk;
 pub use commit_log::{AsyncCommitLog, AsyncRecords};
 pub use commit_log::{CommitLog, CommitLogError, CommitLogOptions, CommitLogRecord, Records, Tail};
 pub use config::LogConfig;
-#[allow(deprecated)]
-pub use deprecated::{Pace, room};
 pub use dir::{
     CheckpointEntry, CheckpointKind, CleanShutdown, ClosedLog, ClosedLogs, DirError, DirKind, DirOptions,
     LOCK_FILE, LogDir, MetaProperties, MetaPropertiesError, NameError, PartitionDir, Removal, RemovalReason,

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use ottla_records::ids::{NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
+use ottla_base::ids::{NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 
 use crate::config::LogConfig;
 use crate::dir::{LogDir, RemovalReason};

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::Offset;
 use ottla_records::batch::FRAME_SIZE;
 use ottla_records::gaps;
-use ottla_records::ids::Offset;
 use smallvec::SmallVec;
 
 use crate::dir::Suspects;

@@ -10,9 +10,10 @@
 //! Every replica applies the same rules to the same batches, so a rule that rejected a valid log would stop the whole partition.
 //! The rules therefore reject only what no writer produces.
 
+use ottla_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset};
+use ottla_base::mutant;
 use ottla_records::batch::{BatchError, FRAME_SIZE, LOG_OVERHEAD, peek};
-use ottla_records::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset};
-use ottla_records::{Entry, EntryError, mutant};
+use ottla_records::{Entry, EntryError};
 
 use crate::epochs::{EpochEntry, epoch_at};
 

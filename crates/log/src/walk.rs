@@ -3,8 +3,8 @@
 use std::io;
 use std::ops::Range;
 
+use ottla_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 use ottla_records::batch::{BatchError, BatchHeader, FRAME_SIZE, HEADER_SIZE, peek};
-use ottla_records::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 use ottla_records::{Entry, EntryError};
 
 use crate::error::Error;

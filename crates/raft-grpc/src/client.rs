@@ -21,7 +21,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// A client of a cluster that fails over between its members.
 ///
 /// Create and use it on a tokio runtime. Calls can run concurrently. Each call tries the members in turn
-/// until one can handle it or the [retry timeout](Self::patience) has passed. A proposal is retried only if
+/// until one can handle it or the [retry timeout](Self::retry_timeout) has passed. A proposal is retried only if
 /// it was definitely not applied.
 #[derive(Debug)]
 pub struct Client {

@@ -23,7 +23,7 @@ pub enum Error {
         /// [`crate::Settings::max_command_bytes`]
         limit: usize,
     },
-    /// Not applied: no leader was reachable within [`crate::Settings::patience`].
+    /// Not applied: no leader was reachable within [`crate::Settings::retry_timeout`].
     #[error("no leader could be reached: a majority of the members must be up and see each other")]
     NoLeader,
     /// Outcome unknown: the leader or the connection to it was lost before the command or the member removal

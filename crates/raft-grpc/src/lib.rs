@@ -15,7 +15,6 @@ mod apply;
 mod bootstrap;
 mod client;
 mod convert;
-mod deprecated;
 mod directory;
 mod error;
 mod lease;

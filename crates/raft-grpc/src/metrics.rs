@@ -52,8 +52,7 @@ pub struct Metrics {
     pub snapshots: u64,
     /// The last error for each peer address, cleared by the next success. Typical causes are a member that is
     /// down, one of another cluster, or an unrelated service on that port.
-    #[doc(alias = "peer_errors")]
-    pub troubles: BTreeMap<String, String>,
+    pub peer_errors: BTreeMap<String, String>,
 }
 
 pub(crate) fn read(member: &Member) -> Metrics {
@@ -73,7 +72,7 @@ pub(crate) fn read(member: &Member) -> Metrics {
         panics: count(&progress.panics),
         reads: count(&member.reads),
         snapshots: count(&progress.snapshots),
-        troubles: member.peers.last_errors(),
+        peer_errors: member.peers.last_errors(),
         ..Metrics::default()
     };
     if member.check_open().is_err() {

@@ -167,7 +167,7 @@ impl<M: StateMachine> Node<M> {
     /// until enough members are back. Use it only if they are sure to return: otherwise the cluster is lost.
     ///
     /// # Errors
-    /// * [`Error::Unknown`] if the others did not return within [`Settings::patience`]. The removal may still
+    /// * [`Error::Unknown`] if the others did not return within [`Settings::retry_timeout`]. The removal may still
     ///   take effect when they do.
     /// * [`Error::Members`] if there is no such member, or it is the last one.
     pub async fn force_remove(&self, id: i32) -> Result<(), Error> {

@@ -47,7 +47,7 @@ pub(crate) fn assemble<M: StateMachine>(
         id: settings.id,
         directory_id,
         max_command_bytes: settings.max_command_bytes,
-        retry_timeout: settings.patience,
+        retry_timeout: settings.retry_timeout,
         read_lease: settings.read_lease,
         peers: Peers::new(&settings.cluster, network, settings.leader_timeout),
         progress,

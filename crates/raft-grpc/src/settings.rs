@@ -45,8 +45,7 @@ pub struct Settings {
     pub snapshot_after_bytes: usize,
     /// How long a call keeps looking for a leader before it fails with [`Error::NoLeader`]. The default is 5
     /// s.
-    #[doc(alias = "retry_timeout")]
-    pub patience: Duration,
+    pub retry_timeout: Duration,
     /// The election timeout: how long a leader may be silent before it is replaced. The default is 1 s. A
     /// leader that refuses connections is replaced immediately.
     pub leader_timeout: Duration,
@@ -98,7 +97,7 @@ impl Settings {
             max_waiting_commands: 16 * 1024,
             max_waiting_bytes: 32 * 1024 * 1024,
             snapshot_after_bytes: 64 * 1024 * 1024,
-            patience: Duration::from_secs(5),
+            retry_timeout: Duration::from_secs(5),
             leader_timeout: Duration::from_secs(1),
             read_lease: Duration::ZERO,
             disk: Arc::new(RealDisk),

@@ -7,12 +7,12 @@ use std::io::{self, Read};
 use crate::attributes::{Attributes, Compression, TimestampType};
 use crate::batch::{ATTRIBUTES_AT, BatchHeader, HEADER_SIZE, LOG_OVERHEAD};
 use crate::compress::{Compressor, DecompressError, Decompressor, streaming};
-use crate::ids::{
+use crate::record::{Header, Record};
+use crate::{Batch, crc, varint};
+use ottla_base::ids::{
     LeaderEpoch, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, Offset,
     ProducerEpoch, ProducerId, Sequence, TimestampMs,
 };
-use crate::record::{Header, Record};
-use crate::{Batch, crc, varint};
 use write::{Out, RecordPrefix};
 
 /// A record to append to a batch.
@@ -428,15 +428,4 @@ pub(crate) fn seal(header: &mut BatchHeader, batch: &mut [u8]) {
     batch[..HEADER_SIZE].copy_from_slice(&header.encode());
     header.crc = crc::crc32c(&batch[ATTRIBUTES_AT..]);
     batch[..HEADER_SIZE].copy_from_slice(&header.encode());
-}
-
-/// The former name of [`recompress_streaming`].
-#[deprecated(note = "renamed to `recompress_streaming`")]
-pub fn recompress_passing(
-    batch: &Batch<'_>,
-    codec: Compression,
-    level: Option<i32>,
-    most: usize,
-) -> Result<Option<Vec<u8>>, DecompressError> {
-    recompress_streaming(batch, codec, level, most)
 }

@@ -11,10 +11,10 @@ use crate::batch::{Batch, BatchHeader, HEADER_SIZE};
 use crate::builder::{BatchBuilder, seal};
 use crate::compress::{Compressor, DecompressError, Decompressor, streaming};
 use crate::entry::{Entry, EntryError, visit_streaming};
-use crate::ids::TimestampMs;
 use crate::record::{Record, RecordIter, RecordStream};
 use crate::validate::MAX_COMPACTED_BYTES;
 use crate::varint;
+use ottla_base::ids::TimestampMs;
 
 /// How much a streamed batch may grow when it is compressed again, beyond twice its size. Its producer may have used a higher level.
 const MAX_GROWTH_BYTES: usize = 32 << 20;

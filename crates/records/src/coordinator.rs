@@ -1,39 +1,10 @@
-//! Types shared by all coordinators: clocks, log records, and helpers for loading a log.
-//!
-//! They are defined in this crate because the first release exposed them here. To embed a coordinator, use
-//! `ottla-coordinator`, which runs coordinators on their logs and re-exports the types you need.
-
-use bytes::Bytes;
+//! Reads the records and transaction markers of a coordinator's log, in order.
 
 use crate::batch::{Batch, BatchIter, BatchIterError};
 use crate::compress::{DecompressError, Decompressor};
 use crate::control::ControlRecord;
-use crate::ids::Offset;
 use crate::record::RecordError;
-
-/// One instant, read from both the monotonic and the wall clock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Moment {
-    /// Monotonic milliseconds, used for deadlines.
-    pub running_ms: i64,
-    /// Milliseconds since the Unix epoch, used for stored timestamps.
-    pub wall_ms: i64,
-}
-
-/// Correlates a request with its response. The caller chooses it; it is opaque to the state machine.
-pub type Token = u64;
-
-/// Correlates an append requested by the state machine with the result that the caller reports.
-pub type AppendId = u64;
-
-/// A serialized record of a coordinator's log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
-    /// Record type and key message.
-    pub key: Bytes,
-    /// Value version and value message; `None` is a tombstone.
-    pub value: Option<Bytes>,
-}
+use ottla_base::ids::Offset;
 
 /// An item to replay from a coordinator's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,10 +125,6 @@ pub fn each_record<E>(
     }
     Ok(records)
 }
-
-/// The former name of [`LogItem`].
-#[deprecated(note = "renamed to `LogItem`")]
-pub use self::LogItem as Found;
 
 #[cfg(test)]
 mod tests {

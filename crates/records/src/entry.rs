@@ -2,11 +2,11 @@
 
 use crate::batch::{Batch, BatchError, peek};
 use crate::compress::{DecompressError, Decompressor};
-use crate::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 use crate::legacy::{LegacyError, LegacyMessage, LegacyMessages};
 use crate::record::{Record, RecordError, RecordIter, RecordStream, StreamError};
 use crate::validate::MAX_COMPACTED_BYTES;
 use crate::{Compression, TimestampType};
+use ottla_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 
 /// A magic 2 batch, or a magic 0 or 1 message (possibly a compressed wrapper). [`Entry::parse`] checks only
 /// the structure; call [`Entry::verify`] for the CRC.

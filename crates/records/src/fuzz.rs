@@ -8,7 +8,8 @@ use crate::control::ControlRecord;
 use crate::entry::Entry;
 use crate::record::Record;
 use crate::validate::{Rules, check_stored_records, produced};
-use crate::{Compression, TimestampType, uuid_text};
+use crate::{Compression, TimestampType};
+use ottla_base::uuid_text;
 
 /// Reads the bytes as a segment file with batches of any format. Returns the number of records and verified
 /// batches read.

@@ -7,8 +7,8 @@
 
 use std::ops::Range;
 
-use crate::ids::Offset;
 use crate::{Compression, Entry};
+use ottla_base::ids::Offset;
 
 /// Returns whether offsets are missing between `next` and the batch. A compressed message of the old formats does not show that.
 #[inline]

@@ -16,8 +16,8 @@ use crate::attributes::{Compression, TimestampType};
 use crate::batch::{BatchError, LOG_OVERHEAD, MAGIC_AT, be_i32, be_i64, peek};
 use crate::compress::{DecompressError, Decompressor};
 use crate::crc;
-use crate::ids::{NO_SEQUENCE, NO_TIMESTAMP, Offset, TimestampMs};
 use crate::record::{Headers, Record};
+use ottla_base::ids::{NO_SEQUENCE, NO_TIMESTAMP, Offset, TimestampMs};
 
 const CRC_AT: usize = 12;
 const ATTRIBUTES_AT: usize = 17;

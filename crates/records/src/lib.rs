@@ -16,7 +16,7 @@ pub mod record;
 pub mod validate;
 pub mod varint;
 
-pub use ottla_base::{clock, ids, mutant, random, uuid_text};
+pub use ottla_base::{clock, ids};
 
 pub use attributes::{Attributes, Compression, TimestampType};
 pub use batch::{Batch, BatchError, BatchHeader, BatchIter, BatchIterError, HEADER_SIZE, LeaderFields};
@@ -24,6 +24,5 @@ pub use builder::{BatchBuilder, NewRecord};
 pub use compact::{FilterResult, RecordFilter};
 pub use compress::{Compressor, DecompressError, Decompressor};
 pub use control::ControlRecord;
-pub use coordinator::Moment;
 pub use entry::{Entry, EntryError};
 pub use record::{Header, Headers, Record, RecordCursor, RecordError, RecordIter};

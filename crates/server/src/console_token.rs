@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 
 const FILE: &str = "console.token";
 

@@ -233,7 +233,7 @@ pub(crate) fn start(
             text.push_str(&addresses::explain_foreign_address(written, listener, *address));
         }
         if let StartError::NotFormatted { path } = &error
-            && let Err(why) = ottla_tools::storage::check_directory_name(&path.to_string_lossy())
+            && let Err(why) = ottla_format::check_directory_name(&path.to_string_lossy())
         {
             text = format!("No `meta.properties` found in {}\n    {why}", path.display());
         }

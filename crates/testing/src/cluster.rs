@@ -8,9 +8,9 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ottla_base::uuid_text;
 use ottla_broker::Node;
 use ottla_local_cluster::{HeldPorts, Temporary, Topology, view, wait_for_early_fencing};
-use ottla_records::uuid_text;
 
 use crate::format::format;
 use crate::slot::NodeSlot;

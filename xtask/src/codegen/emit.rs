@@ -125,7 +125,7 @@ fn structure(out: &mut String, message: &Message, s: &Struct, form: Form) -> Res
     }
     let name = if borrows { format!("{}View", s.name) } else { s.name.clone() };
     let life = if borrows { "<'a>" } else { "" };
-    let fields: Vec<&Field> = s.fields.iter().filter(|f| form == Form::View || !f.view).collect();
+    let fields: Vec<&Field> = s.fields.iter().collect();
     let plain = fields.iter().all(|f| zero_default(f));
     let derive = match (plain, form) {
         (true, Form::Owned) => "Debug, Clone, PartialEq, Default",
@@ -331,7 +331,6 @@ fn write_fields(out: &mut String, message: &Message, s: &Struct) -> Result<()> {
         let body = if f.tag.is_some() { String::new() } else { write_value(f, &full)? };
         match present {
             None => out.push_str(&body),
-            Some(condition) if f.view => writeln!(out, "if {condition} {{ {body} }}")?,
             Some(condition) => {
                 let refuse = format!("if !({}) {{ return Err(w.absent(\"{full}\")); }}", is_default(f)?);
                 match (body.is_empty(), absent_matters) {
@@ -376,12 +375,6 @@ fn write_fields(out: &mut String, message: &Message, s: &Struct) -> Result<()> {
 }
 
 fn write_value(f: &Field, full: &str) -> Result<String> {
-    if f.view {
-        return match (&f.ty, f.default.as_deref()) {
-            (Type::Str, Some("null")) => Ok("w.nullable_str(None)?;".to_owned()),
-            (ty, _) => Ok(format!("w.{}({});", method(ty)?, default(f, Form::Owned)?)),
-        };
-    }
     let name = format!("self.{}", names::of(f));
     let mut body = String::new();
     if is_nullable(f) && !f.nullable.covers(f.versions) {
@@ -496,7 +489,7 @@ fn read_fields(out: &mut String, message: &Message, s: &Struct, form: Form) -> R
     }
     let view = if form == Form::View { format!("{}View", s.name) } else { s.name.clone() };
     writeln!(out, "Ok({view} {{")?;
-    for f in s.fields.iter().filter(|f| form == Form::View || !f.view) {
+    for f in &s.fields {
         let (name, local) = (names::of(f), local(f));
         if name == local { writeln!(out, "{name},")? } else { writeln!(out, "{name}: {local},")? }
     }

@@ -24,7 +24,7 @@ pub fn snake(name: &str) -> String {
 
 /// A field's name in Rust.
 pub fn of(f: &Field) -> String {
-    field(f.named.as_deref().unwrap_or(&f.name))
+    field(&f.name)
 }
 
 fn field(name: &str) -> String {

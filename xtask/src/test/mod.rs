@@ -17,7 +17,7 @@ use ottla_harness::{build, machine, process, tally};
 use crate::system_tests;
 use results::Results;
 pub use stages::Tier;
-use stages::{Action, Build, MERGED, STAGES, Stage};
+use stages::{Action, Build, STAGES, Stage};
 
 /// The start of the port range of each stage that runs at the same time.
 const FIRST_PORTS: [u16; 3] = [20_000, 23_000, 26_000];
@@ -81,10 +81,6 @@ fn names() -> Vec<&'static str> {
 }
 
 fn find(name: &str) -> Result<&'static Stage> {
-    if let Some((_, merged)) = MERGED.iter().find(|(old, _)| *old == name) {
-        eprintln!("warning: the stage name `{name}` is deprecated; running `{merged}`, which includes it");
-        return find(merged);
-    }
     let stage = STAGES.iter().find(|stage| stage.name == name);
     stage.with_context(|| format!("unknown stage '{name}'; choose one of {}", names().join(", ")))
 }
@@ -225,12 +221,5 @@ mod tests {
     #[test]
     fn a_missing_prerequisite_fails_the_run() {
         assert!(summarize(&outcome(true, &format!("{}kcat", machine::MISSING))).is_err());
-    }
-
-    #[test]
-    fn the_name_of_a_merged_stage_still_works() {
-        for (old, merged) in MERGED {
-            assert_eq!(find(old).unwrap().name, *merged);
-        }
     }
 }

@@ -154,21 +154,6 @@ pub const STAGES: &[Stage] = {
     ]
 };
 
-/// Deprecated names of stages, each with the stage that includes it now.
-pub const MERGED: &[(&str, &str)] = &[
-    ("wire", "kafka"),
-    ("config", "kafka"),
-    ("disk", "kafka"),
-    ("mixed", "kafka"),
-    ("mixed-long", "kafka-long"),
-    ("newer-kafka", "kafka-releases"),
-    ("tiered-kafka", "kafka-releases"),
-    ("sim-random", "sim-long"),
-    ("members", "features"),
-    ("portable", "features"),
-    ("rustdoc", "packages"),
-];
-
 #[cfg(test)]
 mod tests {
     use ottla_harness::process;

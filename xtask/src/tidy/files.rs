@@ -18,6 +18,7 @@ const FILES: &[&str] = &[
     "platform",
     "log",
     "quorum",
+    "format",
     "remote-storage",
     "security",
     "admin",

@@ -113,6 +113,11 @@ const RULES: &[CrateRule] = &[
             "ottla-replication",
         ]),
     ),
+    rule(
+        "ottla-format",
+        3,
+        Some(&["ottla-config", "ottla-log", "ottla-metadata", "ottla-quorum", "ottla-raft"]),
+    ),
     rule("ottla-raft-grpc", 3, Some(&["ottla-quorum", "ottla-raft", "ottla-log"])),
     rule("ottla-cli", 3, Some(&["ottla-client", "ottla-config", "ottla-protocol", "ottla-security"])),
     rule(

@@ -307,8 +307,8 @@ fn cycles(table: &[Module]) -> Vec<String> {
 /// Returns the forbidden uses in one file, by line. `path` is relative to `src` and has no extension.
 fn file(table: &[Module], path: &str, text: &str) -> Vec<(usize, String)> {
     let mut place: Vec<&str> = path.split('/').filter(|part| *part != "mod").collect();
-    // The crate root, its deprecated aliases and tests may use any module.
-    if matches!(place[..], ["lib" | "main" | "deprecated"]) || place.contains(&"tests") {
+    // The crate root and tests may use any module.
+    if matches!(place[..], ["lib" | "main"]) || place.contains(&"tests") {
         return Vec::new();
     }
     place.retain(|part| !part.is_empty());

@@ -132,7 +132,6 @@ impl Driver {
                 }
                 Action::ChangeTopic(name, change) => self.changes.push_back((name, change)),
                 Action::CommitOffsets(groups) => self.commit(groups),
-                action => unreachable!("ADMIN-2 the importer has an action that is not sent: {action:?}"),
             }
         }
         self.send_changes();

@@ -208,12 +208,8 @@ impl Admin {
     }
 
     /// Waits for a point that has everything that the source had committed before this call, and describes the mirror.
-    pub async fn wait_for_mirror_point(&self, name: &str, limit: Duration) -> Result<MirrorStatus> {
-        self.wait_for_mirror_point_with(name, limit, &mut |_| {}).await
-    }
-
-    /// Like [`Admin::wait_for_mirror_point`], and reports the lag while it waits.
-    pub async fn wait_for_mirror_point_with(
+    /// It reports the lag while it waits.
+    pub async fn wait_for_mirror_point(
         &self,
         name: &str,
         limit: Duration,

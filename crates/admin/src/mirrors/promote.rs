@@ -242,18 +242,8 @@ fn check_topics(status: &Status, source: &Source) -> Result<()> {
 }
 
 impl Admin {
-    /// Returns how a promotion fences the source, and what is fenced now.
-    pub async fn describe_fence(&self, name: &str, source: &Cluster) -> Result<Fence> {
-        self.describe_fence_of(name, &Selection::default(), source).await
-    }
-
-    /// Like [`Admin::describe_fence`], for some of the topics.
-    pub async fn describe_fence_of(
-        &self,
-        name: &str,
-        selection: &Selection,
-        source: &Cluster,
-    ) -> Result<Fence> {
+    /// Returns how a promotion of the selected topics fences the source, and what is fenced now.
+    pub async fn describe_fence(&self, name: &str, selection: &Selection, source: &Cluster) -> Result<Fence> {
         let mirror = self.mirror(name).await?;
         let source = Source::of(&mirror, &mirror.status().await?, source, selection).await?;
         source.describe(&source.topics(&mirror).await?.1).await

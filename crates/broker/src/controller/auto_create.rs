@@ -161,7 +161,7 @@ fn decide_creation(
     cx: &mut ControllerContext<'_>,
 ) -> Decision<CreateTopicsResponse> {
     let mut context = CreateContext { access: &|_, _| true, forwarded: true, random: &mut *cx.random };
-    cx.controller.view().create_topics(request, &mut context)
+    cx.controller.view().create_topics(request, &mut context, &mut |_| true)
 }
 
 /// Waits until this node's metadata image contains all of these topics, or `timeout` expires.

@@ -172,6 +172,7 @@ async fn has_feature(connection: &Connection, software: &str, name: &str) -> boo
     let request = ApiVersionsRequest {
         client_software_name: software.to_owned(),
         client_software_version: "1".to_owned(),
+        ..Default::default()
     };
     let response = connection.call(&request).await;
     response.is_ok_and(|response| response.supported_features.iter().any(|feature| feature.name == name))

@@ -126,7 +126,7 @@ impl Host {
         self.execute(move |cx| {
             let mut context =
                 CreateContext { access: &|_, _| true, forwarded: true, random: &mut *cx.random };
-            cx.controller.view().create_topics(&request, &mut context)
+            cx.controller.view().create_topics(&request, &mut context, &mut |_| true)
         })
     }
 

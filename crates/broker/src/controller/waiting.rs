@@ -161,9 +161,14 @@ fn of_another_cluster(replicas: &ReplicaManager, status: &Status) -> Option<Star
     let quorum = &replicas.static_config().quorum;
     // Bootstrap servers have negative placeholder ids. Once the voters are known, count only those.
     let (known, foreign, majority) = match status.voters.len() {
-        0 => (quorum.bootstrap_servers.len(), status.strangers.len(), quorum.bootstrap_servers.len()),
+        0 => (
+            quorum.bootstrap_servers.len(),
+            status.inconsistent_cluster_id.len(),
+            quorum.bootstrap_servers.len(),
+        ),
         voters => {
-            let foreign = status.strangers.iter().filter(|id| status.voters.get(**id).is_some());
+            let foreign =
+                status.inconsistent_cluster_id.iter().filter(|id| status.voters.get(**id).is_some());
             (voters, foreign.count(), status.voters.majority())
         }
     };
@@ -176,7 +181,7 @@ fn of_another_cluster(replicas: &ReplicaManager, status: &Status) -> Option<Star
         "controller.quorum.voters"
     };
     let names: Vec<String> = status
-        .strangers
+        .inconsistent_cluster_id
         .iter()
         .filter_map(|id| quorum.voters.iter().find(|voter| voter.id == *id))
         .map(|voter| format!("controller {}@{}", voter.id, voter.address))

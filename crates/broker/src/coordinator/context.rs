@@ -21,7 +21,7 @@ const STALL_CHECK: Duration = Duration::from_millis(20);
 pub(super) type ShardOutputs<S> = (
     Arc<LineBudget>,
     mpsc::UnboundedSender<Arc<CoordinatorContext<S>>>,
-    mpsc::UnboundedSender<(i32, <S as CoordinatorShard>::Errand)>,
+    mpsc::UnboundedSender<(i32, <S as CoordinatorShard>::Task)>,
 );
 
 /// One shard, its log and its outputs.
@@ -97,7 +97,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
                 }
             }
             // The receiver is gone only during shutdown, just before the shard is unloaded.
-            ShardOutput::Errand(task) => drop(background_tasks.send((self.index, task))),
+            ShardOutput::Task(task) => drop(background_tasks.send((self.index, task))),
         });
         if inner.driver.awaits_high_watermark() && !inner.is_watched {
             inner.is_watched = true;

@@ -13,7 +13,7 @@ use ottla_groups::consumer::{Assignor, ConsumerConfig, MigrationPolicy};
 use ottla_groups::modern::OFFLOAD_FROM;
 use ottla_groups::share::ShareConfig;
 use ottla_groups::streams::StreamsConfig;
-use ottla_groups::{BackgroundTask, Client, Config, GroupResponse, Request, Response, Settings, Shard};
+use ottla_groups::{BackgroundTask, Client, Config, Request, Response, Settings, Shard};
 use ottla_metadata::delta::Changes;
 use ottla_metadata::image::config::{BROKER, GROUP};
 use ottla_metadata::{Delta, Image};
@@ -26,17 +26,7 @@ use crate::partition::ReplicaManager;
 /// The group coordinator of this node.
 pub(crate) type GroupCoordinator = CoordinatorRuntime<Shard>;
 /// A response of a group's shard.
-pub(crate) type GroupFuture = super::ResponseFuture<GroupResponse>;
-
-impl GroupFuture {
-    /// Waits for the response to a classic [`Request`].
-    pub(crate) async fn classic(self) -> Option<Response> {
-        match self.wait().await? {
-            GroupResponse::Classic(response) => Some(response),
-            other => unreachable!("expected a classic group response, got {other:?}"),
-        }
-    }
-}
+pub(crate) type GroupFuture = super::ResponseFuture<Response>;
 
 impl GroupCoordinator {
     /// Creates the coordinator with empty metadata.

@@ -34,7 +34,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 }
                 inner.driver.loaded();
                 context.process_effects(&mut inner, now);
-                let holds = inner.driver.shard().holds();
+                let holds = inner.driver.shard().summary();
                 let (deadline, keyless) = (inner.driver.next_deadline(), inner.driver.keyless_records());
                 drop(inner);
                 if keyless > 0 {

@@ -18,7 +18,7 @@ use super::partition_writer::CoordinatorLog;
 const LINES: (u32, i64) = (1_000, 200);
 
 /// The background tasks that shards emit, each with its shard's partition.
-pub(crate) type BackgroundTasks<S> = mpsc::UnboundedReceiver<(i32, <S as CoordinatorShard>::Errand)>;
+pub(crate) type BackgroundTasks<S> = mpsc::UnboundedReceiver<(i32, <S as CoordinatorShard>::Task)>;
 
 /// The shards of this node.
 pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
@@ -35,7 +35,7 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     /// Sends shards with uncommitted appends to the task that watches their high watermarks.
     behind: mpsc::UnboundedSender<Arc<CoordinatorContext<S>>>,
     pub(super) to_follow: Mutex<Option<mpsc::UnboundedReceiver<Arc<CoordinatorContext<S>>>>>,
-    background_tasks: mpsc::UnboundedSender<(i32, S::Errand)>,
+    background_tasks: mpsc::UnboundedSender<(i32, S::Task)>,
     to_run: Mutex<Option<BackgroundTasks<S>>>,
     /// The last logged reason why clients cannot be served.
     last_logged: Mutex<String>,

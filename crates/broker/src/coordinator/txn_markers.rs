@@ -36,7 +36,7 @@ impl Written {
             Written::Refused(error) => error,
             Written::Appended(None) => ErrorCode::None,
             Written::Appended(Some(delayed)) => delayed.wait(deadline).await.err().unwrap_or(ErrorCode::None),
-            Written::Offsets(reply) => match reply.classic().await {
+            Written::Offsets(reply) => match reply.wait().await {
                 Some(Response::EndTransaction(error)) => marker_error(error),
                 _ => ErrorCode::NotLeaderOrFollower,
             },

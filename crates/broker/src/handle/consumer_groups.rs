@@ -1,6 +1,7 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848): routed to the group's coordinator shard.
 
-use ottla_groups::GroupResponse;
+use ottla_base::uuid_text;
+use ottla_groups::Response;
 use ottla_groups::consumer::VisibleTopics;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
@@ -8,7 +9,6 @@ use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 };
-use ottla_records::uuid_text;
 use ottla_security::authorizer::{Operation, Resource};
 
 use crate::handle::groups::{are_served, client, describe_each, respond};
@@ -74,7 +74,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         request.group_ids,
         |shard, _, token, groups| shard.consumer_group_describe(token, groups),
         |response| {
-            if let GroupResponse::ConsumerGroupDescribe(groups) = response { Some(groups) } else { None }
+            if let Response::ConsumerGroupDescribe(groups) = response { Some(groups) } else { None }
         },
         move |mut groups: Vec<DescribedGroup>| {
             for group in groups.iter_mut().filter(|group| operations && group.error_code == 0) {

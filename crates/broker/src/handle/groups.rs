@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use ottla_base::sort::CollectBTree;
-use ottla_groups::{Client, GroupResponse, Moment, Request, Response, Shard, Token};
+use ottla_groups::{Client, Moment, Request, Response, Shard, Token};
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
@@ -56,15 +56,7 @@ pub(super) fn respond(call: &Call<'_>, pending: GroupFuture) -> Result<Outcome, 
     }
 }
 
-fn encode(to: ReplyTo, response: GroupResponse) -> Result<Reply, CloseReason> {
-    let response = match response {
-        GroupResponse::Classic(response) => response,
-        GroupResponse::ConsumerGroupHeartbeat(body) => return to.with(&body),
-        GroupResponse::ConsumerGroupDescribe(_)
-        | GroupResponse::Share(_)
-        | GroupResponse::StreamsGroupHeartbeat(..)
-        | GroupResponse::StreamsGroupDescribe(_) => unreachable!("{ASSEMBLED_ELSEWHERE}"),
-    };
+fn encode(to: ReplyTo, response: Response) -> Result<Reply, CloseReason> {
     match response {
         Response::JoinGroup(body) => to.with(&body),
         Response::SyncGroup(body) => to.with(&body),
@@ -73,7 +65,12 @@ fn encode(to: ReplyTo, response: GroupResponse) -> Result<Reply, CloseReason> {
         Response::OffsetCommit(body) => to.with(&body),
         Response::OffsetDelete(body) => to.with(&body),
         Response::ListGroups(body) => to.with(&body),
-        Response::OffsetFetch(_)
+        Response::ConsumerGroupHeartbeat(body) => to.with(&body),
+        Response::ConsumerGroupDescribe(_)
+        | Response::Share(_)
+        | Response::StreamsGroupHeartbeat(..)
+        | Response::StreamsGroupDescribe(_)
+        | Response::OffsetFetch(_)
         | Response::TxnOffsetCommit(_)
         | Response::EndTransaction(_)
         | Response::DescribeGroups(_)
@@ -141,7 +138,7 @@ pub(super) fn describe_each<G: Send + 'static, M: Message>(
     call: &Call<'_>,
     group_ids: Vec<String>,
     submit: impl Fn(&mut Shard, Moment, Token, Vec<String>),
-    extract: fn(GroupResponse) -> Option<Vec<G>>,
+    extract: fn(Response) -> Option<Vec<G>>,
     body: impl FnOnce(Vec<G>) -> M + Send + 'static,
 ) -> Result<Outcome, CloseReason> {
     call.check_response_size(group_ids.len(), size_of::<G>())?;
@@ -177,7 +174,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     Ok(Outcome::Delayed(Box::pin(async move {
         let mut groups = Vec::new();
         for pending in futures {
-            if let Response::DescribeGroups(described) = pending.classic().await.ok_or(COORDINATOR_STOPPED)? {
+            if let Response::DescribeGroups(described) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? {
                 groups.extend(described);
             }
         }
@@ -203,7 +200,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     Ok(Outcome::Delayed(Box::pin(async move {
         let mut all = ListGroupsResponse::default();
         for pending in futures {
-            if let Response::ListGroups(listed) = pending.classic().await.ok_or(COORDINATOR_STOPPED)? {
+            if let Response::ListGroups(listed) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? {
                 if listed.error_code != 0 && all.error_code == 0 {
                     all.error_code = listed.error_code;
                 }
@@ -234,7 +231,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             .collect();
         let mut results = Vec::new();
         for pending in futures {
-            if let Response::DeleteGroups(deleted) = pending.classic().await.ok_or(COORDINATOR_STOPPED)? {
+            if let Response::DeleteGroups(deleted) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? {
                 results.extend(deleted);
             }
         }

@@ -89,7 +89,7 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let pending = submit(call, &group_id, Request::OffsetCommit(request));
     let to = call.reply_to();
     Ok(Outcome::Delayed(Box::pin(async move {
-        let Some(Response::OffsetCommit(mut body)) = pending.classic().await else {
+        let Some(Response::OffsetCommit(mut body)) = pending.wait().await else {
             return Err(COORDINATOR_STOPPED);
         };
         let name = |topic: &OffsetCommitResponseTopic| (topic.name.clone(), topic.topic_id);
@@ -182,7 +182,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     Ok(Outcome::Delayed(Box::pin(async move {
         let mut groups: Vec<OffsetFetchResponseGroup> = Vec::with_capacity(waiting.len());
         for (pending, unknown) in waiting {
-            let Some(Response::OffsetFetch(mut group)) = pending.classic().await else {
+            let Some(Response::OffsetFetch(mut group)) = pending.wait().await else {
                 return Err(COORDINATOR_STOPPED);
             };
             if version >= IDS_FROM {
@@ -247,7 +247,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let pending = submit(call, &group_id, Request::OffsetDelete(request));
     let to = call.reply_to();
     Ok(Outcome::Delayed(Box::pin(async move {
-        let Some(Response::OffsetDelete(mut body)) = pending.classic().await else {
+        let Some(Response::OffsetDelete(mut body)) = pending.wait().await else {
             return Err(COORDINATOR_STOPPED);
         };
         if body.error_code == 0 {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::share::{PartitionsToInitialize, ShareRequest, ShareResponse};
-use ottla_groups::{Client, GroupResponse};
+use ottla_groups::{Client, Response};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
 use ottla_protocol::messages::{
@@ -52,7 +52,7 @@ pub(super) async fn call_shard(
     request: ShareRequest,
 ) -> Option<ShareResponse> {
     match submit_to_shard(services, group, request).wait().await? {
-        GroupResponse::Share(response) => Some(response),
+        Response::Share(response) => Some(response),
         _ => None,
     }
 }
@@ -85,9 +85,9 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 }
 
 /// Returns whether partitions must be initialized but `__share_group_state` does not exist.
-fn lacks_topic(services: &Services, response: &GroupResponse) -> bool {
+fn lacks_topic(services: &Services, response: &Response) -> bool {
     let initializes = match response {
-        GroupResponse::Share(ShareResponse::Heartbeat(_, begin)) => !begin.partitions.is_empty(),
+        Response::Share(ShareResponse::Heartbeat(_, begin)) => !begin.partitions.is_empty(),
         _ => false,
     };
     initializes
@@ -109,9 +109,9 @@ fn heartbeat_response(
     services: &Arc<Services>,
     to: ReplyTo,
     group: String,
-    response: GroupResponse,
+    response: Response,
 ) -> Result<Reply, CloseReason> {
-    let GroupResponse::Share(ShareResponse::Heartbeat(body, begin)) = response else {
+    let Response::Share(ShareResponse::Heartbeat(body, begin)) = response else {
         return Err(COORDINATOR_STOPPED);
     };
     if !begin.partitions.is_empty() {
@@ -159,11 +159,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             shard.at(now).share_group(now.running_ms, INTERNAL_CLIENT, token, ShareRequest::Describe(groups));
         },
         |response| {
-            if let GroupResponse::Share(ShareResponse::Describe(groups)) = response {
-                Some(groups)
-            } else {
-                None
-            }
+            if let Response::Share(ShareResponse::Describe(groups)) = response { Some(groups) } else { None }
         },
         move |mut groups: Vec<DescribedGroup>| {
             for group in groups.iter_mut().filter(|group| operations && group.error_code == 0) {
@@ -188,7 +184,7 @@ pub(super) fn begin_deletes(services: &Services, groups: &BTreeSet<String>) -> V
 /// groups.
 pub(super) async fn forget(services: &Services, groups: Vec<(String, GroupFuture)>) {
     for (group, pending) in groups {
-        if let Some(GroupResponse::Share(ShareResponse::Gone(Ok(gone)))) = pending.wait().await {
+        if let Some(Response::Share(ShareResponse::Gone(Ok(gone)))) = pending.wait().await {
             let requests = gone.into_iter().map(|at| (at, state::Request::Delete)).collect();
             services.persister.send_all(&group, requests).await;
         }

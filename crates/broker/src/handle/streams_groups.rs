@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_groups::GroupResponse;
+use ottla_groups::Response;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::streams_group_describe_response::DescribedGroup;
@@ -85,7 +85,7 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         GroupFuture::Ready(response) if opa.is_none() => member.respond(response).map(Outcome::Reply),
         later => Ok(Outcome::Delayed(Box::pin(async move {
             let response = later.wait().await.ok_or(COORDINATOR_STOPPED)?;
-            if let (Some(opa), GroupResponse::StreamsGroupHeartbeat(_, missing)) = (&opa, &response) {
+            if let (Some(opa), Response::StreamsGroupHeartbeat(_, missing)) = (&opa, &response) {
                 opa.settle(0, |access| not_creatable(access, missing)).await?;
             }
             member.respond(response)
@@ -135,8 +135,8 @@ fn not_creatable<'a>(access: &Access, topics: &'a [CreatableTopic]) -> Vec<&'a s
 }
 
 impl Member {
-    fn respond(&self, response: GroupResponse) -> Result<Reply, CloseReason> {
-        let GroupResponse::StreamsGroupHeartbeat(mut body, missing) = response else {
+    fn respond(&self, response: Response) -> Result<Reply, CloseReason> {
+        let Response::StreamsGroupHeartbeat(mut body, missing) = response else {
             return Err(COORDINATOR_STOPPED);
         };
         if !missing.is_empty() {
@@ -191,7 +191,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         request.group_ids,
         |shard, _, token, groups| shard.streams_group_describe(token, groups),
         |response| {
-            if let GroupResponse::StreamsGroupDescribe(groups) = response { Some(groups) } else { None }
+            if let Response::StreamsGroupDescribe(groups) = response { Some(groups) } else { None }
         },
         move |mut groups: Vec<DescribedGroup>| {
             for group in groups.iter_mut().filter(|group| group.error_code == 0) {

@@ -1,12 +1,13 @@
 //! GetTelemetrySubscriptions and PushTelemetry (keys 71 and 72): client metrics (KIP-714).
 
+use ottla_base::uuid_text;
 use ottla_metrics::telemetry::{ClientMetadata, Push};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequestView,
     PushTelemetryResponse,
 };
-use ottla_records::{Compression, uuid_text};
+use ottla_records::Compression;
 
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;

@@ -40,7 +40,7 @@ pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let result = controller.submit(request.timeout_ms, move |cx| {
             let mut context = CreateContext { access: &|_, _| true, forwarded, random: &mut *cx.random };
             let mut spend = |count| quota.spend(count);
-            let decision = cx.controller.view().create_topics_within(&request, &mut context, &mut spend);
+            let decision = cx.controller.view().create_topics(&request, &mut context, &mut spend);
             decision.map(|response| CreateTopicsResponse {
                 throttle_time_ms: quota.throttle_time_ms(),
                 ..response
@@ -80,7 +80,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let result = controller.submit(request.timeout_ms, move |cx| {
             let view = cx.controller.view();
             let mut spend = |count| quota.spend(count);
-            let decision = view.delete_topics_within(&request, version, &|_, _| true, &mut spend);
+            let decision = view.delete_topics(&request, version, &|_, _| true, &mut spend);
             decision.map(|response| DeleteTopicsResponse {
                 throttle_time_ms: quota.throttle_time_ms(),
                 ..response
@@ -110,7 +110,7 @@ pub(crate) fn create_partitions(call: &Call<'_>) -> Result<Outcome, CloseReason>
         let result = controller.submit(request.timeout_ms, move |cx| {
             let view = cx.controller.view();
             let mut spend = |count| quota.spend(count);
-            let decision = view.create_partitions_within(&request, &|_, _| true, &mut *cx.random, &mut spend);
+            let decision = view.create_partitions(&request, &|_, _| true, &mut *cx.random, &mut spend);
             decision.map(|response| CreatePartitionsResponse {
                 throttle_time_ms: quota.throttle_time_ms(),
                 ..response

@@ -1,5 +1,6 @@
 //! TxnOffsetCommit (key 28): commits a group's offsets as part of a producer's transaction.
 
+use ottla_base::ids::NO_SEQUENCE;
 use ottla_groups::{Client, Request, Response};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
@@ -7,7 +8,6 @@ use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use ottla_records::ids::NO_SEQUENCE;
 use ottla_transactions::{Producer, Support, TopicPartition};
 
 use crate::handle::offsets::{COORDINATOR_STOPPED, check_records, merge, take_missing};
@@ -94,7 +94,7 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let client = Client { id: &client_id, host: &host, api_version: version };
         let pending =
             services.groups.submit_request(index, client, Request::TxnOffsetCommit { request, guard });
-        let Some(Response::TxnOffsetCommit(mut body)) = pending.classic().await else {
+        let Some(Response::TxnOffsetCommit(mut body)) = pending.wait().await else {
             return Err(COORDINATOR_STOPPED);
         };
         for partition in body.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_controller::{DamagedLog, LocalBroker, LocalRole};
 use ottla_import::EPOCH_JUMP;
 use ottla_log::{Error, LogIdentity, PartitionDir};
@@ -25,7 +25,7 @@ use crate::storage::disk_pool::in_parallel;
 struct RoleChange {
     local: LocalPartition,
     role: LocalRole,
-    config: Arc<TopicRules>,
+    config: Arc<TopicConfig>,
     _resignation: Option<PendingResignation>,
 }
 
@@ -44,9 +44,9 @@ impl LocalLogs {
         queues: &DirQueues,
         image: &Arc<Image>,
         locals: Vec<(LocalPartition, LocalRole)>,
-        act: impl Fn(&Arc<Partition>, &LocalPartition, LocalRole, Arc<TopicRules>) + Send + Sync + 'static,
+        act: impl Fn(&Arc<Partition>, &LocalPartition, LocalRole, Arc<TopicConfig>) + Send + Sync + 'static,
     ) {
-        let mut configs: HashMap<Arc<str>, Arc<TopicRules>> = HashMap::new();
+        let mut configs: HashMap<Arc<str>, Arc<TopicConfig>> = HashMap::new();
         let (mut planned, mut fresh) = (Vec::new(), Vec::new());
         for (local, role) in locals {
             let config = configs
@@ -140,7 +140,7 @@ impl LocalLogs {
     fn open(
         &self,
         local: &LocalPartition,
-        config: Arc<TopicRules>,
+        config: Arc<TopicConfig>,
         dir: usize,
         offset: i64,
     ) -> Option<Arc<Partition>> {
@@ -270,7 +270,7 @@ impl LocalLogs {
 
 /// Returns the future log that would replace a partition's only log, if an import may have truncated that since it was copied.
 /// With more replicas, the leader's log shows where the copy has diverged.
-fn unverifiable_future_log(dir: &Dir, local: &LocalPartition, config: &TopicRules) -> Option<PartitionDir> {
+fn unverifiable_future_log(dir: &Dir, local: &LocalPartition, config: &TopicConfig) -> Option<PartitionDir> {
     let (leader_epoch, is_importing) = (local.partition.leader_epoch, config.import().is_some());
     let was_imported = is_importing || leader_epoch >= EPOCH_JUMP;
     if !was_imported || local.partition.replicas.len() > 1 || dir.holds(&local.topic, local.index) {

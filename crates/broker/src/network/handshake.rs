@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_protocol::Listener;
 use ottla_security::Principal;
-use ottla_security::sasl::SaslMechanism as Mechanism;
+use ottla_security::sasl::SaslMechanism;
 use ottla_security::sasl::authenticator::{Authenticator, AuthenticatorStep};
 use ottla_security::tls;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -138,7 +138,7 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     loop {
         let frame = frame(thread, stream, ahead, sasl.receive_bytes).await?;
         // SCRAM credentials are in the metadata, which a starting broker has not loaded yet.
-        if matches!(login.sasl_mechanism(), Some(Mechanism::Scram(_)))
+        if matches!(login.sasl_mechanism(), Some(SaslMechanism::Scram(_)))
             && peer.listener == Listener::Broker
             && !services.lifecycle.is_serving()
         {
@@ -153,7 +153,7 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
         {
             return Err(HandshakeError::Disconnected);
         }
-        if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.sasl_mechanism(), &sasl.bearer)
+        if let (Some(SaslMechanism::OAuthBearer), Some(bearer)) = (login.sasl_mechanism(), &sasl.bearer)
             && login.pending_failure().is_none()
         {
             bearer.prepare(&frame).await;

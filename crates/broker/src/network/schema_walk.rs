@@ -3,10 +3,10 @@
 //! The JSON has Kafka's field names. It never has the content of a `bytes` or `records` field, which covers records,
 //! SASL messages, SCRAM credentials, token HMACs and forwarded requests, nor a configuration value.
 
+use ottla_base::uuid_text;
 use ottla_protocol::ApiKey;
 use ottla_protocol::schema::{self, Decoded, FieldSchema, MessageSchema, Visitor, Walk};
 use ottla_protocol::wire::{DecodeError, ErrorCounts, Reader};
-use ottla_records::uuid_text;
 use serde_json::{Value, json};
 
 use crate::reply::{Reply, ReplyTo};

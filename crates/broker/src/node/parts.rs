@@ -100,7 +100,7 @@ pub(super) fn check_tiered_topics(services: &Services) -> Result<(), StartError>
     let partitions = if services.tier.is_none() { replicas.partitions().all() } else { Vec::new() };
     match partitions
         .iter()
-        .find(|it| it.is_tiered() && replicas.topic_config(&image, it.topic()).remote.enabled)
+        .find(|it| it.is_tiered() && replicas.topic_config(&image, it.topic()).remote_storage)
     {
         Some(partition) => Err(StartError::setting(format!(
             "topic {} has remote.storage.enable=true, but tiered storage is off on this broker; set ottla.tiered.url, or remote.log.storage.system.enable=true with the rsm.config keys",

@@ -81,13 +81,12 @@ pub(super) fn report_quorum(
     );
     let Some(host) = host else { return };
     let status = host.quorum().status();
-    // `current_state` is Kafka's label, and `state` that of earlier releases.
     let state = if status.role == "Follower" && !status.is_voter {
         "observer".to_owned()
     } else {
         status.role.to_lowercase()
     };
-    sink(&STATE, &[("current_state", &state), ("state", &status.role.to_lowercase())], 1.0);
+    sink(&STATE, &[("current_state", &state)], 1.0);
     sink(&LEADER, &[], f64::from(status.leader.unwrap_or(-1)));
     sink(&EPOCH, &[], f64::from(status.epoch));
     sink(&WATERMARK, &[], status.high_watermark as f64);

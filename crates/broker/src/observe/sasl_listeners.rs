@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use ottla_security::Principal;
-use ottla_security::sasl::SaslMechanism as Mechanism;
+use ottla_security::sasl::SaslMechanism;
 use ottla_status::SaslListener;
 use tokio_rustls::rustls::ServerConfig;
 
@@ -56,11 +56,11 @@ impl Services {
         for listener in self.secured_listeners() {
             let rules = listener.current.load();
             let Some(sasl) = &rules.sasl else { continue };
-            let sasl_listener = |mechanism: Mechanism| self.sasl_listener(listener, &rules, mechanism);
+            let sasl_listener = |mechanism: SaslMechanism| self.sasl_listener(listener, &rules, mechanism);
             for (mechanism, _) in &sasl.mechanisms {
                 let is_known = match mechanism {
-                    Mechanism::Plain => sasl.passwords.contains_key(user),
-                    Mechanism::Scram(hash) => image.scram.get(&(hash.code(), user.to_owned())).is_some(),
+                    SaslMechanism::Plain => sasl.passwords.contains_key(user),
+                    SaslMechanism::Scram(hash) => image.scram.get(&(hash.code(), user.to_owned())).is_some(),
                     _ => continue,
                 };
                 if is_known {
@@ -91,7 +91,7 @@ impl Services {
     pub(crate) fn token_listeners(&self) -> Vec<SaslListener> {
         let sasl_listeners = self.secured_listeners().filter_map(|listener| {
             let rules = listener.current.load();
-            signed(&rules).map(|_| self.sasl_listener(listener, &rules, Mechanism::OAuthBearer))
+            signed(&rules).map(|_| self.sasl_listener(listener, &rules, SaslMechanism::OAuthBearer))
         });
         sasl_listeners.take(MAX_LISTENERS).collect()
     }
@@ -106,7 +106,7 @@ impl Services {
         &self,
         listener: &ListenerSecurity,
         rules: &SecurityConfig,
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
     ) -> SaslListener {
         SaslListener {
             address: self.advertised_address(&listener.listener.name),

@@ -41,7 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use crossbeam_utils::atomic::AtomicCell;
-use ottla_config::{SchemaValidation, TopicRules};
+use ottla_config::{SchemaValidation, TopicConfig};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{Replica, WriteQueue};
 use parking_lot::{Mutex, MutexGuard};
@@ -222,7 +222,7 @@ impl Partition {
     /// Releases the lock and dispatches the replica's effects: the summary, ISR change, segment flush and
     /// wake-ups.
     fn dispatch_effects(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
-        let (effects, change) = state.replica.take_effects_with_change();
+        let (effects, change) = state.replica.take_effects();
         let needs_repair =
             state.replica.needs_repair() && !std::mem::replace(&mut state.is_repair_queued, true);
         if effects.wakes || effects.asks_anew || effects.high_watermark.is_some() || needs_repair {
@@ -264,7 +264,7 @@ impl Partition {
     }
 
     /// Applies a new topic configuration.
-    pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
+    pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicConfig>) {
         self.schema_validation.iter().zip(config.schema_validation).for_each(|(cell, new)| cell.store(new));
         let mut state = self.state.lock();
         self.prepare_config(&mut state, &config);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize};
 
 use arc_swap::ArcSwap;
 use crossbeam_utils::atomic::AtomicCell;
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_log::{Error, LogIdentity, PartitionDir, RemovalReason};
 use ottla_metrics::TopicTraffic;
 use ottla_replica::{Opened, Opening, Replica, log_config};
@@ -37,7 +37,7 @@ impl Partition {
         topic: &Arc<str>,
         topic_id: Uuid,
         index: i32,
-        config: Arc<TopicRules>,
+        config: Arc<TopicConfig>,
         producer_expiry_ms: i64,
         now_ms: i64,
         brokers: &Arc<BrokerRegistry>,
@@ -93,7 +93,7 @@ impl Partition {
             let removed = match brokers.deletions.contains(other) {
                 true => dir.delete_unopened(&name, RemovalReason::TopicDeleted),
                 false => {
-                    let [other, own] = [other, topic_id].map(|id| ottla_records::uuid_text::encode(&id));
+                    let [other, own] = [other, topic_id].map(|id| ottla_base::uuid_text::encode(&id));
                     let why =
                         format!("it has the topic id {other}, but the metadata has {own} for this name");
                     dir.set_aside(&name, &why, &brokers.alarms)

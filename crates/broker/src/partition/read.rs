@@ -34,7 +34,7 @@ impl Partition {
         let host = ReplicaHost { partition: self, dir, is_throttled };
         let mut read = replica.try_fetch(fetch, max_bytes, at_least_one, reader, &host);
         // A failback's comparison needs the records that will remain once the local ones are deleted.
-        if (replica.is_remote(fetch.offset) || (fetch.is_comparison() && replica.config().remote.enabled))
+        if (replica.is_remote(fetch.offset) || (fetch.is_comparison() && replica.config().remote_storage))
             && let (Ok(found), Reader::Client { committed, .. }) = (&mut read, reader)
         {
             found.slice = None;

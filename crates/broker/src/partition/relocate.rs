@@ -159,7 +159,7 @@ impl Partition {
     /// id.
     pub(crate) fn open_future_log(&self, relocation: &Relocation, dir: &Dir) -> Result<Option<Log>, Error> {
         let (name, config) = (&relocation.name, self.future_log_config());
-        let is_tiered = self.state.lock().replica.config().remote.enabled;
+        let is_tiered = self.state.lock().replica.config().remote_storage;
         let lacks_producers = is_tiered
             && matches!(Log::check_remote_producers(dir.log(), name, 0), Err(Error::Corrupt { .. }));
         let mut copy = dir.open_future_log(name, config.clone())?;

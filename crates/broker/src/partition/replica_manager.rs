@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use ottla_config::{NodeConfig, Overrides, TopicRules};
+use ottla_config::{NodeConfig, Overrides, TopicConfig};
 use ottla_metadata::Image;
 use ottla_metadata::image::{self, ConfigResource};
 use ottla_metrics::{Count, TopicTrafficRegistry};
@@ -236,7 +236,7 @@ impl ReplicaManager {
 
     /// Returns a topic's configuration: its overrides on top of the broker defaults. Raises an alarm if a setting cannot be
     /// read.
-    pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicRules> {
+    pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicConfig> {
         let stored = image.configs.of(&ConfigResource::topic(topic));
         let mut overrides = stored.map_or_else(Overrides::new, |stored| Overrides::clone(stored));
         crate::metadata::topic_names::force_safe_settings(topic, self.static_config(), &mut overrides);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_protocol::ErrorCode;
 use ottla_replication::BrokerId;
 use ottla_replication::leader::{AlterPartitionResult, Assignment, Proposal, Remote};
@@ -12,7 +12,7 @@ use crate::storage::nonblocking::RequestError;
 
 impl Partition {
     /// Becomes leader, or updates the replicas and ISR if already leader (Kafka's `makeLeader`).
-    pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
+    pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicConfig>) {
         let mut state = self.state.lock();
         self.prepare_config(&mut state, &config);
         let is_new = !state.replica.remains_leader_in(assignment.leader_epoch);
@@ -26,7 +26,7 @@ impl Partition {
     }
 
     /// Becomes a follower of `leader` (Kafka's `makeFollower`).
-    pub(crate) fn follow(self: &Arc<Self>, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>) {
+    pub(crate) fn follow(self: &Arc<Self>, leader: BrokerId, leader_epoch: i32, config: Arc<TopicConfig>) {
         let mut state = self.state.lock();
         self.prepare_config(&mut state, &config);
         self.call(&mut state, |replica, host| replica.follow(leader, leader_epoch, config, host));

@@ -30,7 +30,7 @@ struct Replica {
     id: i32,
     dir: Arc<Dir>,
     partition: Arc<Partition>,
-    config: Arc<TopicRules>,
+    config: Arc<TopicConfig>,
 }
 
 fn epoch_of(id: i32) -> i64 {
@@ -71,7 +71,7 @@ fn open(path: &Path, id: i32, topic_id: Uuid) -> Replica {
     }
     let node = config(path, id);
     let dir = dirs::open(&node).expect("the directories").all.remove(0);
-    let config = Arc::new(TopicRules::from(node.topic_defaults.clone()));
+    let config = Arc::new(node.topic_defaults.clone());
     let opened =
         Partition::open(&dir, 0, &"t".into(), topic_id, 0, config.clone(), 86_400_000, 0, &brokers(id));
     Replica { id, partition: Arc::new(opened.expect("opened")), dir, config }
@@ -93,21 +93,21 @@ pub(crate) fn partitions(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
 /// Creates partitions that this node leads as the only replica, with one record each.
 pub(crate) fn led(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
     let (path, partitions) = partitions(count);
-    let config = Arc::new(config(path.path(), 1).topic_defaults.into());
+    let config = Arc::new(config(path.path(), 1).topic_defaults);
     partitions.iter().for_each(|partition| lead_alone(partition, &config));
     (path, partitions)
 }
 
 /// Creates a partition in `dir` that this node leads as the only replica, with one record.
 pub(crate) fn led_in(dir: &Arc<Dir>, topic: &str) -> Arc<Partition> {
-    let config = Arc::new(TopicRules::from(config(dir.path(), 1).topic_defaults));
+    let config = Arc::new(config(dir.path(), 1).topic_defaults);
     let opened = Partition::open(dir, 0, &topic.into(), TOPIC, 0, config.clone(), 86_400_000, 0, &brokers(1));
     let partition = Arc::new(opened.expect("opened"));
     lead_alone(&partition, &config);
     partition
 }
 
-fn lead_alone(partition: &Arc<Partition>, config: &Arc<TopicRules>) {
+fn lead_alone(partition: &Arc<Partition>, config: &Arc<TopicConfig>) {
     let assignment = Assignment {
         leader_epoch: 1,
         partition_epoch: 1,
@@ -294,7 +294,7 @@ fn replication_quota_throttles_only_out_of_sync_replicas() {
     let lists = |leader: &str, follower: &str| {
         let list = |entry: &str| vec![entry.to_owned()];
         let mut rules = (*one.config).clone();
-        (rules.config.leader_throttled, rules.config.follower_throttled) = (list(leader), list(follower));
+        (rules.leader_throttled, rules.follower_throttled) = (list(leader), list(follower));
         Arc::new(rules)
     };
     let end = one.append(1, "a");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_protocol::ErrorCode;
 use ottla_replica::{FetchRead, ReadError, Replica, TierHold};
 use ottla_replication::follower::Fetch;
@@ -121,7 +121,7 @@ impl Partition {
     /// Has a new leader wait for its check against the remote segments, if it may have lost records.
     pub(super) fn begin_tier_hold(&self, state: &mut State) {
         let Some(tier) = self.brokers.tier() else { return };
-        let remote = state.replica.config().remote.enabled.then(|| tier.remote_log(self)).flatten();
+        let remote = state.replica.config().remote_storage.then(|| tier.remote_log(self)).flatten();
         self.call(state, |replica, host| replica.begin_tier_hold(remote.as_deref(), host));
     }
 
@@ -156,7 +156,7 @@ impl Partition {
 
     /// Returns the remote segments for local retention: none while they are loading, and `None` without tiered storage.
     pub(super) fn known_remote_log(&self, state: &State) -> Option<Arc<RemoteLog>> {
-        let tier = self.brokers.tier().filter(|_| state.replica.config().remote.enabled);
+        let tier = self.brokers.tier().filter(|_| state.replica.config().remote_storage);
         let is_reliable = |remote: &Arc<RemoteLog>| {
             state.doomed_segments.as_ref().is_none_or(|doomed| !doomed.affect(remote, self.brokers.now_ms()))
         };
@@ -166,9 +166,9 @@ impl Partition {
     }
 
     /// Call this before the replica gets `config`.
-    pub(super) fn prepare_config(&self, state: &mut State, config: &TopicRules) {
-        let before = &state.replica.config().remote;
-        if config.remote.enabled && !before.enabled && before.delete_on_disable {
+    pub(super) fn prepare_config(&self, state: &mut State, config: &TopicConfig) {
+        let before = state.replica.config().remote();
+        if config.remote_storage && !before.enabled && before.delete_on_disable {
             let remote = self.brokers.tier().and_then(|tier| tier.remote_log(self));
             state.doomed_segments =
                 remote.map(|remote| Box::new(DoomedSegments::new(&remote, self.brokers.now_ms())));
@@ -223,7 +223,7 @@ impl Partition {
     pub(crate) fn try_leader_view(self: &Arc<Self>) -> Option<(LeaderView, bool)> {
         let mut state = self.state.try_lock()?;
         let view = self.call(&mut state, |replica, host| replica.leader_view(host))?;
-        Some((view, !state.replica.config().remote.copy_disabled))
+        Some((view, !state.replica.config().remote().copy_disabled))
     }
 
     /// Looks up one of the offsets of tiered storage.
@@ -235,7 +235,7 @@ impl Partition {
     ) -> Result<Option<FoundOffset>, RequestError> {
         let replica = &mut self.lock_for_request()?.replica;
         replica.offset_of(OffsetSpec::Tiered, requester, current_leader_epoch)?;
-        let remote = || match self.brokers.tier().filter(|_| replica.config().remote.enabled) {
+        let remote = || match self.brokers.tier().filter(|_| replica.config().remote_storage) {
             Some(tier) => tier.remote_log(self).ok_or(ErrorCode::OffsetNotAvailable),
             None => Ok(Arc::default()),
         };

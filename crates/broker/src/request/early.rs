@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_protocol::{ApiKey, Listener};
-use ottla_security::sasl::SaslMechanism as Mechanism;
+use ottla_security::sasl::SaslMechanism;
 use tokio::time::{Instant, sleep};
 
 use crate::reply::CloseReason;
@@ -83,9 +83,9 @@ impl EarlyLogin {
         &self,
         services: &Services,
         listener: Listener,
-        mechanism: Mechanism,
+        mechanism: SaslMechanism,
     ) -> bool {
-        let is_for_quorum = listener == Listener::Controller && !matches!(mechanism, Mechanism::Scram(_));
+        let is_for_quorum = listener == Listener::Controller && !matches!(mechanism, SaslMechanism::Scram(_));
         (is_for_quorum && !is_loaded(services, &self.listener))
             || (self.until_loaded(services).await && !self.is_outdated())
     }

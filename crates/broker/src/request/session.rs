@@ -10,7 +10,7 @@ use ottla_security::kerberos::Acceptor;
 use ottla_security::sasl::authenticator::{Authenticator, AuthenticatorStep, ListenerContext};
 use ottla_security::sasl::oauthbearer::TokenError;
 use ottla_security::sasl::scram::{Credential, Hash, Keys};
-use ottla_security::sasl::{Identity, SaslMechanism as Mechanism, Token, Users};
+use ottla_security::sasl::{Identity, SaslMechanism, Token, Users};
 use parking_lot::Mutex;
 use tracing::info;
 use uuid::Uuid;
@@ -31,7 +31,7 @@ const UNEXPECTED: CloseReason = CloseReason::Other("unexpected request during SA
 /// the connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Login {
-    pub(crate) mechanism: Mechanism,
+    pub(crate) mechanism: SaslMechanism,
     pub(crate) lifetime_ms: Option<i64>,
 }
 
@@ -95,7 +95,7 @@ impl Session {
         }
         // Only the token waits for keys, not the acknowledgement of its rejection.
         let awaits_token = again.as_ref().is_some_and(|login| {
-            login.sasl_mechanism() == Some(Mechanism::OAuthBearer) && login.pending_failure().is_none()
+            login.sasl_mechanism() == Some(SaslMechanism::OAuthBearer) && login.pending_failure().is_none()
         });
         let awaits_ticket = again.as_ref().is_some_and(Authenticator::awaits_ticket);
         drop(state);

@@ -24,7 +24,7 @@ use arc_swap::ArcSwap;
 use ottla_client::Security;
 use ottla_config::{Listener, NodeConfig, SecurityProtocol};
 use ottla_security::jaas::{Entry, PLAIN_MODULE};
-use ottla_security::sasl::SaslMechanism as Mechanism;
+use ottla_security::sasl::SaslMechanism;
 use ottla_security::stores::KeyStore;
 use ottla_security::tls::{self, ClientAuth};
 use ottla_security::{Principal, PrincipalMapping};
@@ -65,7 +65,7 @@ pub(crate) struct SecurityConfig {
 pub(crate) struct Sasl {
     /// The enabled mechanisms, each with its session lifetime in milliseconds (`connections.max.reauth.ms`);
     /// 0 for unlimited.
-    pub(crate) mechanisms: Vec<(Mechanism, i64)>,
+    pub(crate) mechanisms: Vec<(SaslMechanism, i64)>,
     /// The PLAIN passwords by user name.
     pub(crate) passwords: HashMap<String, String>,
     /// The token verifier, if OAUTHBEARER is enabled.
@@ -94,7 +94,7 @@ pub(crate) fn outgoing(
 ) -> Result<Security, StartError> {
     let keys = ListenerConfig { config, listener, protocol };
     let mechanism = config.settings().text(mechanism_key).unwrap_or_default();
-    let is_scram = matches!(Mechanism::of_name(&mechanism), Some(Mechanism::Scram(_)));
+    let is_scram = matches!(SaslMechanism::of_name(&mechanism), Some(SaslMechanism::Scram(_)));
     // A single controller has the SCRAM credentials in its own log, and a broker only needs its password.
     if protocol.uses_sasl() && is_scram && mechanism_key == TO_CONTROLLERS && config.roles.controller {
         let why = format!(
@@ -302,8 +302,8 @@ impl ListenerConfig<'_> {
         let mut bearer = None;
         let mut kerberos = None;
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            let mechanism = Mechanism::of_name(name).ok_or_else(|| {
-                let known: Vec<&str> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
+            let mechanism = SaslMechanism::of_name(name).ok_or_else(|| {
+                let known: Vec<&str> = SaslMechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
                 self.invalid(
                     MECHANISMS,
                     format!("{name} is not supported; the supported mechanisms are {}", known.join(", ")),
@@ -319,10 +319,10 @@ impl ListenerConfig<'_> {
                 .map(Entry::parse)
                 .transpose()
                 .map_err(|error| self.invalid(&key, error))?;
-            if mechanism == Mechanism::OAuthBearer {
+            if mechanism == SaslMechanism::OAuthBearer {
                 bearer = Some(self.bearer(entry.as_ref())?);
             }
-            if mechanism == Mechanism::Gssapi {
+            if mechanism == SaslMechanism::Gssapi {
                 kerberos = Some(self.kerberos(entry.as_ref())?);
             }
             if let Some(entry) = entry {
@@ -333,11 +333,11 @@ impl ListenerConfig<'_> {
                         format!("{} is not a login module for {name}; use {module}", entry.shown_module()),
                     ));
                 }
-                if mechanism == Mechanism::Plain {
+                if mechanism == SaslMechanism::Plain {
                     passwords
                         .extend(entry.users().map(|(user, password)| (user.to_owned(), password.to_owned())));
                 }
-            } else if mechanism == Mechanism::Plain {
+            } else if mechanism == SaslMechanism::Plain {
                 let prefix = self.listener.to_lowercase();
                 return Err(self.invalid(
                     &key,

@@ -78,7 +78,7 @@ fn secured_listeners_are_read() {
         (sasl.mechanisms.len(), sasl.passwords["bob"].as_str(), sasl.receive_bytes),
         (2, "b", 524_288)
     );
-    assert_eq!(sasl.mechanisms[0], (Mechanism::Plain, 60_000));
+    assert_eq!(sasl.mechanisms[0], (SaslMechanism::Plain, 60_000));
     assert_eq!(sasl.mechanisms[1].1, 0);
     assert!(both.tls.is_some());
 }

@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::uuid_text;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_metadata::decide::{TokenTimes, is_expired};
-use ottla_records::uuid_text;
 use ottla_security::delegation_token::TokenSecret;
 use ottla_security::sasl::Token;
 use ottla_security::sasl::scram::{Credential, Hash, salt};

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 use ottla_remote_storage::ErrorKind;
 use ottla_tiering::{
     DeletionReason, MetadataRecord, RemoteLog, RemoteSegment, SegmentTask, TopicIdPartition,

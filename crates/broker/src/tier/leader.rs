@@ -101,7 +101,7 @@ impl RemoteLogManager {
         let expired = partition.in_disk_queue(move |partition, replica, host| {
             let remote = manager.remote_log(partition)?;
             // Tiering may be enabled again at any moment, and the segments are then needed.
-            let limit = if replica.config().remote.enabled { DELETIONS_PER_TURN } else { 1 };
+            let limit = if replica.config().remote_storage { DELETIONS_PER_TURN } else { 1 };
             let expired = replica.apply_total_retention(&remote, limit, host);
             Some((expired, replica.leader_view(host)?, remote))
         });
@@ -136,7 +136,7 @@ impl RemoteLogManager {
         let next = partition.in_disk_queue(move |partition, replica, host| {
             let remote = manager.remote_log(partition)?;
             let next = replica.next_upload(&partition.topic_id_partition(), Uuid::new_v4(), &remote, host);
-            if matches!(next, Ok(None)) && !replica.config().remote.is_copy_due(0, 0) {
+            if matches!(next, Ok(None)) && !replica.config().remote().is_copy_due(0, 0) {
                 manager.reset_lag_time(partition);
             }
             Some((next.transpose()?, replica.leader_epoch()))

@@ -47,7 +47,11 @@ fn requests_are_not_served_before_authentication() {
 }
 
 fn versions() -> ApiVersionsRequest {
-    ApiVersionsRequest { client_software_name: "t".into(), client_software_version: "1".into() }
+    ApiVersionsRequest {
+        client_software_name: "t".into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    }
 }
 
 #[test]

@@ -70,8 +70,11 @@ fn unknown_api_versions_version_gets_a_version_0_response() {
         assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 0).1.error_code, 0);
     }
     for (name, expected) in [("", 42), ("-x", 42), ("a b", 42), ("x", 0)] {
-        let request =
-            ApiVersionsRequest { client_software_name: name.into(), client_software_version: "1".into() };
+        let request = ApiVersionsRequest {
+            client_software_name: name.into(),
+            client_software_version: "1".into(),
+            ..Default::default()
+        };
         assert_eq!(server.client().call(4, &request).error_code, expected, "{name:?}");
     }
 }

@@ -106,6 +106,7 @@ fn is_peer(mut client: Client) -> bool {
     let request = ApiVersionsRequest {
         client_software_name: "ottla-replication-peers".into(),
         client_software_version: "1".into(),
+        ..Default::default()
     };
     let features = client.call(3, &request).supported_features;
     features.iter().any(|feature| feature.name == "ottla.replication.peer=2")

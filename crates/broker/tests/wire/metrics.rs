@@ -140,7 +140,7 @@ fn replica_metrics_are_reported_per_partition_and_in_total() {
     assert_eq!((all["kafka_brokers"], all["kafka_topic_partitions{topic=\"t\"}"]), (1.0, 2.0));
     let info = format!("kafka_broker_info{{id=\"1\",address=\"{}\"}}", server.at("PLAINTEXT"));
     assert_eq!(all[&info], 1.0);
-    assert_eq!(all["kafka_server_raftmetrics_current_state{current_state=\"leader\",state=\"leader\"}"], 1.0);
+    assert_eq!(all["kafka_server_raftmetrics_current_state{current_state=\"leader\"}"], 1.0);
     let raft = |name: &str| all[&format!("kafka_server_raftmetrics_{name}")];
     assert_eq!((raft("current_leader"), raft("number_of_voters")), (1.0, 1.0));
     assert!(raft("current_epoch") >= 1.0);
@@ -151,7 +151,6 @@ fn replica_metrics_are_reported_per_partition_and_in_total() {
 }
 
 #[test]
-#[allow(deprecated)]
 fn a_log_directory_that_failed_is_offline_from_the_start() {
     let elsewhere = tempfile::tempdir().unwrap();
     let path = elsewhere.path().join("failed");
@@ -162,10 +161,10 @@ fn a_log_directory_that_failed_is_offline_from_the_start() {
     assert_eq!(spaces.len(), 1, "only of what is there");
     let free = all[&spaces[0].replace("_size_", "_free_")];
     assert!(free > 0.0 && free < all[spaces[0]]);
-    let seen = server.node.observe();
+    let seen = server.node.status();
     let message = format!("the log directory {} is offline", path.display());
     assert!(seen.notices.contains(&message) && seen.obstacles.is_empty(), "{seen:?}");
-    assert_eq!((seen.leader, &seen.voters[..], seen.phase as u8), (Some(1), &[1][..], 3));
+    assert_eq!((seen.leader, &seen.voters[..], seen.state as u8), (Some(1), &[1][..], 3));
     let whole = Server::start();
     assert_eq!(metrics(&whole)["kafka_log_logmanager_offlinelogdirectorycount"], 0.0);
     let (address, is_controller) = whole.node.local_endpoint().unwrap();
@@ -224,7 +223,8 @@ fn connections_are_counted_by_client_software() {
     let server = Server::start();
     let mut client = server.client();
     let (client_software_name, client_software_version) = ("mine".to_owned(), "1.2".to_owned());
-    client.call(3, &ApiVersionsRequest { client_software_name, client_software_version });
+    client
+        .call(3, &ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() });
     let count = |name: &str| sum(&metrics(&server), &format!("kafka_server_socket_server_metrics_{name}"));
     let software = "connections_software{clientSoftwareName=\"mine\",clientSoftwareVersion=\"1.2\"";
     assert_eq!(

@@ -117,7 +117,7 @@ fn offset_commit(producer: Id, committed_offset: i64) -> TxnOffsetCommitRequest 
         group_id: "g".into(),
         producer_id: producer.0,
         producer_epoch: producer.1,
-        generation_id: -1,
+        generation_id_or_member_epoch: -1,
         topics: vec![TxnOffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }],
         ..Default::default()
     }
@@ -285,8 +285,11 @@ fn offsets_count_with_the_transaction() {
     let id = client.call(12, &MetadataRequest { topics: Some(vec![named]), ..Default::default() });
     let id = id.topics[0].topic_id;
     let by_id = |topic_id, group: &str, generation_id| {
-        let mut request =
-            TxnOffsetCommitRequest { group_id: group.into(), generation_id, ..offset_commit(me, 8) };
+        let mut request = TxnOffsetCommitRequest {
+            group_id: group.into(),
+            generation_id_or_member_epoch: generation_id,
+            ..offset_commit(me, 8)
+        };
         request.topics[0].topic_id = topic_id;
         request.topics[0].name.clear();
         request

@@ -21,8 +21,6 @@ use uuid::Uuid;
 
 pub use error::{ClusterError, UNASSIGNED};
 pub use error_codes::ErrorCodes;
-#[deprecated(note = "renamed to `ErrorCodes`")]
-pub use error_codes::ErrorCodes as Answer;
 pub use offsets::{Isolation, OffsetAndTimestamp, OffsetSpec};
 
 use crate::properties::{Properties, PropertiesError};

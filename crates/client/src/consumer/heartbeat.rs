@@ -202,7 +202,7 @@ impl Member {
 
 /// Generates a member id on the client (KIP-1082).
 pub(crate) fn member_id() -> String {
-    ottla_records::uuid_text::encode(&Uuid::new_v4())
+    ottla_base::uuid_text::encode(&Uuid::new_v4())
 }
 
 fn bare(settings: &GroupSettings, member: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {

@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use ottla_config::SecurityProtocol;
-use ottla_config::providers::{Outside, Providers};
+use ottla_config::providers::{ProviderEnvironment, Providers};
 use ottla_config::value::java_trim;
 use ottla_security::jaas;
 use thiserror::Error;
@@ -117,7 +117,7 @@ impl Properties {
     ///
     /// # Errors
     /// [`PropertiesError::Conflict`] for an unknown provider or an unreadable file.
-    pub fn provided(mut self, outside: &dyn Outside) -> Result<Properties, PropertiesError> {
+    pub fn provided(mut self, outside: &dyn ProviderEnvironment) -> Result<Properties, PropertiesError> {
         let wrong = |error: &dyn fmt::Display| PropertiesError::Conflict(error.to_string());
         let providers = Providers::declared(|key| self.get(key)).map_err(|error| wrong(&error))?;
         for (key, value) in &mut self.entries {

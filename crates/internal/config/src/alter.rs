@@ -241,7 +241,6 @@ pub fn is_supported(resource: Resource, name: &str) -> bool {
 
 /// A malformed pair in the `--add-config` syntax. Displays as the remaining text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[error("{rest}")]
 pub struct ConfigPairError {
     /// The remaining text, starting at the malformed pair.
@@ -273,12 +272,6 @@ pub fn parse_config_pairs(text: &str) -> Result<BTreeMap<String, String>, Config
         rest = next.trim();
     }
     Ok(out)
-}
-
-/// Like [`parse_config_pairs`], with the error as text.
-#[deprecated(note = "use `parse_config_pairs`, which returns a typed error")]
-pub fn parse_pairs(text: &str) -> Result<BTreeMap<String, String>, String> {
-    parse_config_pairs(text).map_err(|error| error.rest)
 }
 
 #[cfg(test)]

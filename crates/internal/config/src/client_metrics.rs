@@ -1,7 +1,6 @@
 //! Validation of client metrics subscriptions (KIP-714).
 
 use ottla_pattern::{JavaPattern, PatternError};
-use regex_lite::Regex;
 
 use crate::error::ConfigError;
 use crate::keys::client_metrics_key;
@@ -65,15 +64,6 @@ pub fn matchers(text: &str) -> Result<Vec<(String, String)>, ConfigError> {
 /// The pattern is malformed or too large.
 pub fn match_pattern(pattern: &str) -> Result<JavaPattern, PatternError> {
     JavaPattern::new(pattern)
-}
-
-/// Compiles a `match` pattern, anchored at both ends.
-///
-/// # Errors
-/// The pattern is not a valid regular expression.
-#[deprecated(note = "use `match_pattern`, which accepts Java's syntax")]
-pub fn expression(pattern: &str) -> Result<Regex, regex_lite::Error> {
-    Regex::new(&format!("^(?:{pattern})$"))
 }
 
 fn matcher(entry: &str) -> Result<(String, String), ConfigError> {

@@ -207,16 +207,16 @@ impl BrokerConfigs {
 
     /// Returns the rules of a topic whose `overrides` come from the metadata, and a description of each setting that cannot
     /// be read. Such a setting gets its default. If it governs deletion, or is a broker default that does, then
-    /// [deletion is suspended](crate::TopicRules::suspend_deletion).
+    /// [deletion is suspended](crate::TopicConfig::suspend_deletion).
     #[must_use]
-    pub fn topic_rules(&self, overrides: &Overrides) -> (crate::TopicRules, Vec<String>) {
+    pub fn topic_rules(&self, overrides: &Overrides) -> (crate::TopicConfig, Vec<String>) {
         let settings = self.current.settings();
         let mut all = overrides.clone();
         all.extend(self.inherited.values(settings, overrides));
         if all.is_empty() && self.ignored.is_empty() {
-            return (crate::TopicRules::of_node(settings, self.current.topic_defaults.clone()), Vec::new());
+            return (self.current.topic_defaults.clone(), Vec::new());
         }
-        crate::TopicRules::of_stored(settings, &self.ignored, &all)
+        crate::TopicConfig::of_stored(settings, &self.ignored, &all)
     }
 
     /// The configuration from the file.
@@ -518,11 +518,3 @@ fn scaled(value: String, scale: i64) -> Option<String> {
     let number: i64 = value.trim().parse::<i32>().unwrap_or(0).into();
     Some((number * scale).to_string())
 }
-
-/// Deprecated name of [`ConfigEntry`].
-#[deprecated(note = "renamed to `ConfigEntry`")]
-pub type Described = ConfigEntry;
-
-/// Deprecated name of [`EffectiveConfig`].
-#[deprecated(note = "renamed to `EffectiveConfig`")]
-pub type Effective = EffectiveConfig;

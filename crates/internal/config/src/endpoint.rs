@@ -119,7 +119,6 @@ fn is_host_char(c: char) -> bool {
 
 /// The malformed part of a `host:port` address. Displays as `name` or `port`, the word in Kafka's message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum HostPortError {
     /// The text is not a host name, a colon and digits.
     #[error("name")]
@@ -163,7 +162,6 @@ const VOTER_FORM: &str = "Each entry should be in the form `{id}@{host}:{port}`.
 
 /// A malformed entry of `controller.quorum.voters`. The messages are Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum VoterError {
     /// The entry does not have exactly one `@`.
     #[error("Invalid configuration value for controller.quorum.voters. {}", VOTER_FORM)]
@@ -229,7 +227,6 @@ pub(crate) fn parse_listener(entry: &str) -> Result<RawListener, String> {
 
 /// An entry without a colon in a list of `key:value` pairs. Displays as the entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[error("{entry}")]
 pub struct CsvMapError {
     /// The entry.
@@ -247,27 +244,6 @@ pub fn parse_csv_map(text: &str) -> Result<Vec<(String, String)>, CsvMapError> {
         out.push((key.trim().to_owned(), value.trim().to_owned()));
     }
     Ok(out)
-}
-
-/// Like [`HostPort::parse`], with the error as text.
-#[deprecated(note = "use `HostPort::parse`, which returns a typed error")]
-pub fn parse_host_port(text: &str) -> Result<HostPort, &'static str> {
-    HostPort::parse(text).map_err(|error| match error {
-        HostPortError::Name => "name",
-        HostPortError::Port => "port",
-    })
-}
-
-/// Like [`Voter::parse`], with the error as text.
-#[deprecated(note = "use `Voter::parse`, which returns a typed error")]
-pub fn parse_voter(entry: &str) -> Result<Voter, String> {
-    Voter::parse(entry).map_err(|error| error.to_string())
-}
-
-/// Like [`parse_csv_map`], with the error as text.
-#[deprecated(note = "use `parse_csv_map`, which returns a typed error")]
-pub fn parse_map(text: &str) -> Result<Vec<(String, String)>, String> {
-    parse_csv_map(text).map_err(|error| error.entry)
 }
 
 #[cfg(test)]

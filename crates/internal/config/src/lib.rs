@@ -41,8 +41,4 @@ pub use problem::{OWN_ADDRESS, Problem, Problems};
 pub use properties::Properties;
 pub use spelling::{look_alike, odd_spelling, unmeant_directory};
 pub use suggest::{edits, nearest, nearest_name};
-pub use topic::{Overrides, RemoteRules, SchemaValidation, TopicConfig, TopicRules};
-
-/// Deprecated name of [`ConfigError`].
-#[deprecated(note = "renamed to `ConfigError`")]
-pub use self::ConfigError as Refusal;
+pub use topic::{Overrides, RemoteRules, SchemaValidation, TopicConfig};

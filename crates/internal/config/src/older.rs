@@ -12,7 +12,7 @@ use crate::dynamic;
 use crate::keys::{topic_keys, topic_synonyms};
 use crate::node::NodeConfig;
 use crate::settings::Settings;
-use crate::topic::{Overrides, TopicRules};
+use crate::topic::{Overrides, TopicConfig};
 
 /// The first `metadata.version` of Kafka 4 (4.0-IV0). Below it, timestamps are limited as in Kafka 3.
 pub(crate) const KAFKA_4_LEVEL: i16 = 22;
@@ -207,7 +207,7 @@ impl Findings<'_> {
                 _ => {}
             }
         }
-        let (rules, problems) = TopicRules::of_stored(settings, &BTreeSet::new(), own);
+        let (rules, problems) = TopicConfig::of_stored(settings, &BTreeSet::new(), own);
         if !problems.is_empty() {
             let effect = match rules.is_deletion_suspended {
                 true => "retention and compaction would be suspended",

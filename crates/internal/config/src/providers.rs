@@ -58,7 +58,6 @@ pub trait ProviderEnvironment {
 
 /// A reference that cannot be resolved. It never contains a resolved value.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ResolveError {
     /// One of Kafka's providers failed.
     #[error(transparent)]
@@ -408,10 +407,6 @@ impl Provider {
         allowed.any(|allowed| path.starts_with(&allowed)).then(|| format!("/{}", path.join("/")))
     }
 }
-
-/// Deprecated name of [`ProviderEnvironment`].
-#[deprecated(note = "renamed to `ProviderEnvironment`")]
-pub use self::ProviderEnvironment as Outside;
 
 #[cfg(test)]
 mod tests {

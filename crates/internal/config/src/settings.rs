@@ -26,10 +26,6 @@ pub enum Origin {
     Synonym,
 }
 
-/// Deprecated name of [`Origin`].
-#[deprecated(note = "renamed to `Origin`")]
-pub type Place = Origin;
-
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

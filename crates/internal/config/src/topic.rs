@@ -3,12 +3,12 @@
 
 pub mod mirror;
 mod remote;
-mod rules;
 mod schema_validation;
 mod stored;
 
 use std::collections::BTreeMap;
 
+use ottla_base::import::{ImportState, STATE_KEY};
 use ottla_base::sort::CollectBTree;
 
 use crate::error::ConfigError;
@@ -17,7 +17,6 @@ use crate::older::small_segment_bytes;
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
 pub use remote::RemoteRules;
-pub use rules::TopicRules;
 pub use schema_validation::SchemaValidation;
 
 /// Values that were set for one resource, by key.
@@ -122,6 +121,20 @@ pub struct TopicConfig {
     pub local_retention_ms: i64,
     /// `local.retention.bytes`; -2 follows `retention_bytes`.
     pub local_retention_bytes: i64,
+    /// `max.decompressed.message.bytes`
+    pub max_decompressed_message_bytes: i32,
+    /// `errors.deadletterqueue.group.enable`
+    pub takes_dead_letters: bool,
+    /// `remote.copy.lag.ms`; -1 follows the local retention time.
+    pub remote_copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`; -1 follows the local retention size.
+    pub remote_copy_lag_bytes: i64,
+    /// `ottla.schema.validation.key` and `ottla.schema.validation.value`
+    pub schema_validation: [SchemaValidation; 2],
+    /// Whether a setting that governs deletion cannot be read, so that nothing may be deleted or compacted.
+    pub is_deletion_suspended: bool,
+    /// `ottla.import`, or its text if that is invalid.
+    pub import: Option<Box<Result<ImportState, String>>>,
 }
 
 impl Default for TopicConfig {
@@ -143,8 +156,28 @@ impl TopicConfig {
     ///
     /// # Errors
     /// An override is invalid.
-    pub fn of_topic(settings: &Settings, overrides: &Overrides) -> Result<Self, ValueError> {
-        TopicRules::of_topic(settings, overrides).map(|rules| rules.config)
+    pub fn of_topic(settings: &Settings, overrides: &Overrides) -> Result<TopicConfig, ValueError> {
+        let mut own: BTreeMap<&str, Value> = BTreeMap::new();
+        for (name, text) in overrides {
+            if let Some(key) = topic_key(name) {
+                own.insert(key.name, key.parse(text)?);
+            }
+        }
+        let value = |key: &str| own.get(key).cloned().or_else(|| default_value(settings, key));
+        Ok(TopicConfig::read(&value))
+    }
+
+    /// Returns the state of the import that writes the topic, or the text of `ottla.import` if this version cannot read it.
+    /// The topic is read-only for clients in both cases.
+    #[must_use]
+    pub fn import(&self) -> Option<Result<&ImportState, &str>> {
+        self.import.as_deref().map(|state| state.as_ref().map_err(String::as_str))
+    }
+
+    /// Returns this configuration with another import state.
+    #[must_use]
+    pub fn with_import(self, state: Option<ImportState>) -> TopicConfig {
+        TopicConfig { import: state.map(|state| Box::new(Ok(state))), ..self }
     }
 
     fn read(value: &dyn Fn(&str) -> Option<Value>) -> Self {
@@ -196,6 +229,15 @@ impl TopicConfig {
             remote_delete_on_disable: read.boolean("remote.log.delete.on.disable"),
             local_retention_ms: read.long("local.retention.ms"),
             local_retention_bytes: read.long("local.retention.bytes"),
+            remote_copy_lag_ms: read.long("remote.copy.lag.ms"),
+            remote_copy_lag_bytes: read.long("remote.copy.lag.bytes"),
+            schema_validation: schema_validation::read(&read),
+            is_deletion_suspended: false,
+            import: value(STATE_KEY)
+                .map(|text| text.to_java())
+                .map(|text| Box::new(text.parse::<ImportState>().map_err(|_| text))),
+            max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
+            takes_dead_letters: read.boolean("errors.deadletterqueue.group.enable"),
         }
     }
 
@@ -303,14 +345,14 @@ pub fn validate_topic(
         checked.entry("internal.segment.bytes".to_owned()).or_insert_with(|| text.clone());
     }
     let rules =
-        TopicRules::of_topic(settings, &checked).map_err(|error| ConfigError::config(error.to_string()))?;
+        TopicConfig::of_topic(settings, &checked).map_err(|error| ConfigError::config(error.to_string()))?;
     if rules.takes_dead_letters && rules.schema_validation != [SchemaValidation::None; 2] {
         return Err(ConfigError::config(
             "A topic with errors.deadletterqueue.group.enable=true cannot validate schemas, because a rejected dead letter \
              would be lost. Remove ottla.schema.validation.key and ottla.schema.validation.value.",
         ));
     }
-    let config = rules.config;
+    let config = rules;
     config.consistent()?;
     if config.remote_storage {
         if !settings.boolean("remote.log.storage.system.enable") {
@@ -331,7 +373,7 @@ pub fn validate_topic(
         )?;
         let own = |key: &str| topic_key(key)?.parse(after.get(key)?).ok();
         let read = Reader(&|key| own(key).or_else(|| default_value(settings, key)));
-        RemoteRules::read(&config, &read).check_copy_lag(&read)?;
+        config.remote().check_copy_lag(&read)?;
         if config.remote_copy_disabled {
             for (unit, local, total) in [
                 ("bytes", config.local_retention_bytes, config.retention_bytes),

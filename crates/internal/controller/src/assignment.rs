@@ -79,7 +79,6 @@ pub struct LocalRoles {
 
 /// The handling of a log that cannot be opened because it is damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DamagedLog {
     /// Another broker leads, and no election counts on this one: the log is set aside, and the replica starts empty.
     FetchAgain,

@@ -1,6 +1,6 @@
 //! Early fencing: decides that a broker's process has exited, without waiting for `broker.session.timeout.ms`.
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 /// The backoff after a broken or refused connection.
 const BACKOFF_MS: i64 = 20;

@@ -24,7 +24,6 @@ mod assignment;
 mod backlog;
 mod broker_lifecycle;
 mod broker_watch;
-mod deprecated;
 mod effect;
 mod event;
 mod listener;
@@ -47,11 +46,3 @@ pub use loader::MetadataLoader;
 pub use periodic_tasks::Periods;
 pub use quorum_controller::{DecisionContext, QuorumController};
 pub use snapshots::{SnapshotRules, WriteError, snapshot_id, write_snapshot};
-
-/// Deprecated name of [`BacklogPermit`].
-#[deprecated(note = "renamed to `BacklogPermit`")]
-pub type Room = BacklogPermit;
-
-/// Deprecated name of [`DecisionContext`].
-#[deprecated(note = "renamed to `DecisionContext`")]
-pub type Turn<'a> = DecisionContext<'a>;

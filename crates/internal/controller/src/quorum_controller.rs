@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ottla_base::mutant;
 use ottla_metadata::controller::batches;
 use ottla_metadata::decide::Bootstrap;
 use ottla_metadata::image::LeaderRecovery;
@@ -17,7 +18,6 @@ use ottla_metadata::{Controller, Decision, Record};
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::wire::EncodeError;
 use ottla_quorum::{Leadership, MAX_BATCH_BYTES};
-use ottla_records::mutant;
 use tracing::{error, info, warn};
 
 use crate::periodic_tasks::PeriodicTasks;

@@ -3,13 +3,14 @@
 
 use std::collections::VecDeque;
 
+use ottla_base::ids::{NO_PRODUCER_ID, Offset};
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::coordinator::{AppendId, LoadError, LogItem, Moment, each_record, whole_batches};
-use ottla_records::ids::{NO_PRODUCER_ID, Offset};
-use ottla_records::{Decompressor, mutant};
+use ottla_records::Decompressor;
+use ottla_records::coordinator::{LoadError, LogItem, each_record, whole_batches};
 
 use crate::journal::{self, Journal};
-use crate::{CoordinatorShard, Effect, LogRecord, ShardOutput};
+use crate::{Append, AppendId, CoordinatorShard, Effect, LogRecord, Moment, ShardOutput};
 
 /// An append that is in the log but above the high watermark.
 #[derive(Debug, Clone, Copy)]
@@ -176,29 +177,35 @@ impl<S: CoordinatorShard> ShardDriver<S> {
     ) {
         self.commit(journal.as_deref(), now);
         while let Some(effect) = self.shard.next_effect() {
-            let append = match effect {
-                Effect::Append(append) => append,
-                Effect::Say(output) => {
-                    on_output(output);
+            let output = match effect {
+                Effect::Append(append) => {
+                    self.append(journal.as_deref_mut(), &append, now);
                     continue;
                 }
+                Effect::Reply { token, response } => ShardOutput::Reply { token, response },
+                Effect::Task(task) => ShardOutput::Task(task),
+                Effect::Notice(notice) => ShardOutput::Notice(notice),
             };
-            let appended = match journal.as_deref_mut() {
-                Some(journal) => {
-                    journal::write(journal, &append, S::BASE_SEQUENCE, self.leader_epoch, now.wall_ms)
-                }
-                None => Err(ErrorCode::NotCoordinator),
-            };
-            match appended {
-                Ok((base_offset, _)) if mutant::is("stored-before-committed") => {
-                    self.shard.on_appended(now, append.id, Ok(base_offset));
-                }
-                Ok((base_offset, end_offset)) => {
-                    self.uncommitted.push_back(Uncommitted { id: append.id, base_offset, end_offset });
-                    self.commit(journal.as_deref(), now);
-                }
-                Err(error) => self.shard.on_appended(now, append.id, Err(error)),
+            on_output(output);
+        }
+    }
+
+    fn append(&mut self, mut journal: Option<&mut (dyn Journal + '_)>, append: &Append, now: Moment) {
+        let appended = match journal.as_deref_mut() {
+            Some(journal) => {
+                journal::write(journal, append, S::BASE_SEQUENCE, self.leader_epoch, now.wall_ms)
             }
+            None => Err(ErrorCode::NotCoordinator),
+        };
+        match appended {
+            Ok((base_offset, _)) if mutant::is("stored-before-committed") => {
+                self.shard.on_appended(now, append.id, Ok(base_offset));
+            }
+            Ok((base_offset, end_offset)) => {
+                self.uncommitted.push_back(Uncommitted { id: append.id, base_offset, end_offset });
+                self.commit(journal.as_deref(), now);
+            }
+            Err(error) => self.shard.on_appended(now, append.id, Err(error)),
         }
     }
 

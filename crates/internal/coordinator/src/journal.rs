@@ -1,8 +1,8 @@
 //! The [`Journal`] trait, a shard's view of its partition log, and the encoding of appends as record batches.
 
+use ottla_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Offset};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::control::end_transaction_batch;
-use ottla_records::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Offset};
 use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::{Append, Marker};

@@ -24,16 +24,16 @@
 //! 3. An append is committed only by the high watermark of its own leader epoch, or of a later epoch if this
 //!    node remained the leader throughout.
 
-mod deprecated;
 mod driver;
 mod journal;
 mod shard;
 mod timers;
 
-#[allow(deprecated)]
-pub use deprecated::{Keeper, Logged, Said};
 pub use driver::ShardDriver;
 pub use journal::{Journal, TransactionCheck};
-pub use ottla_records::coordinator::{AppendId, LoadError, Moment, Record, Token};
-pub use shard::{Append, CoordinatorShard, Effect, InTransaction, LogRecord, Marker, ShardOutput};
+pub use ottla_records::coordinator::LoadError;
+pub use shard::{
+    Append, AppendId, CoordinatorShard, Effect, InTransaction, LogRecord, Marker, Moment, Record,
+    ShardOutput, Token,
+};
 pub use timers::Timers;

@@ -2,9 +2,9 @@
 
 use std::fmt::{Debug, Display};
 
+use bytes::Bytes;
+use ottla_base::ids::{Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::coordinator::{AppendId, Moment, Record, Token};
-use ottla_records::ids::{Offset, ProducerEpoch, ProducerId};
 
 /// The state machine for one partition of a coordinator's internal topic (Kafka's `CoordinatorShard`).
 ///
@@ -20,7 +20,7 @@ pub trait CoordinatorShard: Sized + Send + 'static {
     /// The response to a request.
     type Response: Send;
     /// A background task: work that the shard asks its caller to run.
-    type Errand: Send;
+    type Task: Send;
     /// An event to log.
     type Notice: Display;
     /// The error for a record that cannot be replayed.
@@ -67,7 +67,31 @@ pub trait CoordinatorShard: Sized + Send + 'static {
     fn next_effect(&mut self) -> Option<Effect<Self>>;
 
     /// Returns a summary of the shard's state for log messages, such as `3 groups, 7 offsets`.
-    fn holds(&self) -> String;
+    fn summary(&self) -> String;
+}
+
+/// One instant, read from both the monotonic and the wall clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Moment {
+    /// Monotonic milliseconds, used for deadlines.
+    pub running_ms: i64,
+    /// Milliseconds since the Unix epoch, used for stored timestamps.
+    pub wall_ms: i64,
+}
+
+/// Correlates a request with its response. The caller chooses it; it is opaque to the state machine.
+pub type Token = u64;
+
+/// Correlates an append requested by the state machine with the result that the caller reports.
+pub type AppendId = u64;
+
+/// A serialized record of a coordinator's log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    /// Record type and key message.
+    pub key: Bytes,
+    /// Value version and value message; `None` is a tombstone.
+    pub value: Option<Bytes>,
 }
 
 /// A record read from the log during loading.
@@ -85,14 +109,24 @@ pub struct LogRecord<'a> {
 }
 
 /// An action that a shard asks its driver to perform. Effects must be processed in order.
+#[derive(Debug)]
 pub enum Effect<S: CoordinatorShard> {
     /// Append these records, and report with [`CoordinatorShard::on_appended`].
     Append(Append),
-    /// Pass this output to the driver's caller.
-    Say(ShardOutput<S>),
+    /// See [`ShardOutput::Reply`].
+    Reply {
+        /// The request's token.
+        token: Token,
+        /// The response.
+        response: S::Response,
+    },
+    /// See [`ShardOutput::Task`].
+    Task(S::Task),
+    /// See [`ShardOutput::Notice`].
+    Notice(S::Notice),
 }
 
-/// A shard's output other than appends: a response, a background task or a log event.
+/// The effects that the driver passes to its caller: all but appends.
 #[derive(Debug)]
 pub enum ShardOutput<S: CoordinatorShard> {
     /// The response to a request. Every request gets exactly one.
@@ -103,7 +137,7 @@ pub enum ShardOutput<S: CoordinatorShard> {
         response: S::Response,
     },
     /// A background task to run. The caller reports the result through a method of the shard.
-    Errand(S::Errand),
+    Task(S::Task),
     /// An event to log. It never requires action.
     Notice(S::Notice),
 }

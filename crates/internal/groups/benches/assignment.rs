@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use divan::{Bencher, black_box};
-use ottla_coordinator::{CoordinatorShard as _, Effect, ShardOutput};
+use ottla_coordinator::{CoordinatorShard as _, Effect};
 use ottla_groups::consumer::{Assignor, Partitions, Subscriber, Topic, Topics, VisibleTopics, topic_hash};
 use ottla_groups::{
-    Append, Assign, BackgroundTask, Client, CoordinatorMetadataImage, GroupResponse, Settings, Shard,
+    Append, Assign, BackgroundTask, Client, CoordinatorMetadataImage, Response, Settings, Shard,
 };
 use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use uuid::Uuid;
@@ -155,7 +155,7 @@ impl Stage {
     fn next_assignment(&mut self) -> Assign {
         self.restart();
         self.beat("last", 0);
-        self.assign.clone().expect("an errand")
+        self.assign.clone().expect("an task")
     }
 
     fn beat(&mut self, member: &str, member_epoch: i32) {
@@ -183,15 +183,10 @@ impl Stage {
                     self.log_end += records.len() as i64;
                     self.shard.appended(self.now_ms, id, Ok(base));
                 }
-                Effect::Say(ShardOutput::Reply {
-                    response: GroupResponse::ConsumerGroupHeartbeat(output),
-                    ..
-                }) => {
+                Effect::Reply { response: Response::ConsumerGroupHeartbeat(output), .. } => {
                     assert_eq!(output.error_code, 0, "{output:?}");
                 }
-                Effect::Say(ShardOutput::Errand(BackgroundTask::Assign(assign))) => {
-                    self.assign = Some(assign)
-                }
+                Effect::Task(BackgroundTask::Assign(assign)) => self.assign = Some(assign),
                 _ => {}
             }
         }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_base::ids::{ProducerEpoch, ProducerId};
 pub use ottla_coordinator::{Append, AppendId, InTransaction, Marker, Record, Token};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
@@ -30,7 +31,6 @@ use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
 use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
 use ottla_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_protocol::messages::txn_offset_commit_response::TxnOffsetCommitResponse;
-use ottla_records::ids::{ProducerEpoch, ProducerId};
 use uuid::Uuid;
 
 use crate::consumer::Resolve;
@@ -105,7 +105,7 @@ pub enum Request {
     DeleteGroups(Vec<String>),
 }
 
-/// The response to the [`Request`] of the same name, ready to be encoded in the client's version.
+/// The response to a request for any group type, ready to be encoded in the client's version.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Response {
     /// The JoinGroup response.
@@ -132,13 +132,6 @@ pub enum Response {
     ListGroups(ListGroupsResponse),
     /// The DeleteGroups results.
     DeleteGroups(Vec<DeletableGroupResult>),
-}
-
-/// The response to a request for any group type.
-#[derive(Debug, Clone, PartialEq)]
-pub enum GroupResponse {
-    /// The response to a [`Request`].
-    Classic(Response),
     /// The ConsumerGroupHeartbeat response.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     /// The ConsumerGroupDescribe results.
@@ -152,12 +145,6 @@ pub enum GroupResponse {
     StreamsGroupDescribe(Vec<DescribedStreamsGroup>),
 }
 
-impl From<Response> for GroupResponse {
-    fn from(response: Response) -> GroupResponse {
-        GroupResponse::Classic(response)
-    }
-}
-
 /// Slow work that the caller runs outside the shard, so that it does not block other groups.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BackgroundTask {
@@ -166,22 +153,6 @@ pub enum BackgroundTask {
     /// Call [`Assign::run`] and pass the result to [`Shard::assigned`](crate::Shard::assigned). The group
     /// gets no other assignment until then.
     Assign(Assign),
-}
-
-/// An action for the caller. Effects must be processed in order.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Effect {
-    /// Append these records, and report with [`Shard::appended`](crate::Shard::appended).
-    Append(Append),
-    /// Send this response. Every request gets exactly one.
-    Reply {
-        /// The request's token.
-        token: Token,
-        /// The response.
-        response: Response,
-    },
-    /// An event for logs or metrics. It never requires action.
-    Notice(Notice),
 }
 
 /// An event for logs and metrics.
@@ -231,3 +202,6 @@ impl fmt::Display for Notice {
         }
     }
 }
+
+/// An action that a [`Shard`](crate::Shard) asks its caller to perform.
+pub type Effect = ottla_coordinator::Effect<crate::Shard>;

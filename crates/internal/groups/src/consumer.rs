@@ -33,6 +33,3 @@ pub(crate) use step::new_member;
 pub use crate::modern::{
     MemberState, PartitionEpochs, Partitions, RebalanceTimer, RequestError, Sender, Topic, Topics, topic_hash,
 };
-
-#[allow(deprecated)]
-pub use crate::deprecated::{Held, Refused};

@@ -16,7 +16,7 @@
 //! resolved, assigned                       report the result of a background task
 //! appended                                 report the outcome of an append
 //! unload                                   leadership of the partition is lost
-//! poll_effect                              take the resulting effects in order (`next_effect` for all group types)
+//! next_effect                              take the resulting effects in order
 //! ```
 //!
 //! [`ottla_coordinator::ShardDriver`] runs a shard on a log.
@@ -40,7 +40,6 @@ mod api;
 mod classic;
 mod config;
 pub mod consumer;
-mod deprecated;
 mod member;
 mod migration;
 pub mod modern;
@@ -56,16 +55,10 @@ pub mod streams;
 mod subscription;
 
 pub use api::{
-    Append, AppendId, BackgroundTask, Client, Effect, GroupResponse, InTransaction, Marker, Notice, Record,
-    Request, Response, Token,
+    Append, AppendId, BackgroundTask, Client, Effect, InTransaction, Marker, Notice, Record, Request,
+    Response, Token,
 };
 pub use config::Config;
-#[allow(deprecated)]
-pub use deprecated::Errand;
-#[allow(deprecated)]
-pub use deprecated::driver::{Keeper, LoadError, Said};
-#[allow(deprecated)]
-pub use ottla_coordinator::Logged;
 pub use ottla_coordinator::{Journal, LogRecord, Moment, TransactionCheck};
 pub use partition::{java_hash, partition_for};
 pub use record::ReplayError;

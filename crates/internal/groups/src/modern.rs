@@ -38,6 +38,3 @@ pub use request::{RequestError, Sender};
 pub use step::{RebalanceTimer, Step};
 pub(crate) use step::{StepBuilder, is_within};
 pub use topics::{Topic, Topics, topic_hash};
-
-#[allow(deprecated)]
-pub use crate::deprecated::{Held, Refused};

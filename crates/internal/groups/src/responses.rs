@@ -21,7 +21,7 @@ use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 
-use crate::api::{GroupResponse, Request, Response};
+use crate::api::{Request, Response};
 use crate::member::PendingJoin;
 use crate::offset_fetch;
 
@@ -96,8 +96,8 @@ pub(crate) fn txn_commit_error(request: &TxnOffsetCommitRequest, error: ErrorCod
 }
 
 /// Builds a ConsumerGroupHeartbeat error response.
-pub(crate) fn consumer_heartbeat_error(error: ErrorCode, message: Option<String>) -> GroupResponse {
-    GroupResponse::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
+pub(crate) fn consumer_heartbeat_error(error: ErrorCode, message: Option<String>) -> Response {
+    Response::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
         error_code: error.code(),
         error_message: message,
         ..Default::default()
@@ -105,10 +105,10 @@ pub(crate) fn consumer_heartbeat_error(error: ErrorCode, message: Option<String>
 }
 
 /// Builds a StreamsGroupHeartbeat error response.
-pub(crate) fn streams_heartbeat_error(error: ErrorCode, error_message: Option<String>) -> GroupResponse {
+pub(crate) fn streams_heartbeat_error(error: ErrorCode, error_message: Option<String>) -> Response {
     let error_code = error.code();
     let response = StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() };
-    GroupResponse::StreamsGroupHeartbeat(response, Vec::new())
+    Response::StreamsGroupHeartbeat(response, Vec::new())
 }
 
 /// Builds the ConsumerGroupDescribe entry for a group that cannot be described.
@@ -166,18 +166,11 @@ pub(crate) fn error_response(request: &Request, api_version: i16, error: ErrorCo
 }
 
 /// Turns a response into an error response after its records failed to be written.
-pub(crate) fn into_write_error(response: GroupResponse, error: ErrorCode) -> GroupResponse {
+pub(crate) fn into_write_error(response: Response, error: ErrorCode) -> Response {
     match response {
-        GroupResponse::Classic(response) => classic_write_error(response, error).into(),
-        GroupResponse::ConsumerGroupHeartbeat(_) => consumer_heartbeat_error(error, None),
-        GroupResponse::Share(response) => GroupResponse::Share(response.into_write_error(error)),
-        GroupResponse::StreamsGroupHeartbeat(..) => streams_heartbeat_error(error, None),
-        other => panic!("GROUPS-16 {other:?} does not wait for records"),
-    }
-}
-
-fn classic_write_error(response: Response, error: ErrorCode) -> Response {
-    match response {
+        Response::ConsumerGroupHeartbeat(_) => consumer_heartbeat_error(error, None),
+        Response::Share(response) => Response::Share(response.into_write_error(error)),
+        Response::StreamsGroupHeartbeat(..) => streams_heartbeat_error(error, None),
         Response::LeaveGroup(_) => leave_error(error),
         Response::OffsetDelete(_) => offset_delete_error(error),
         Response::OffsetCommit(mut response) => {

@@ -28,11 +28,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
+use ottla_base::mutant;
+use ottla_coordinator::Moment;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListGroupsResponse;
-use ottla_records::{Moment, mutant};
 
-use crate::api::{Client, Effect, GroupResponse, Request, Response, Token};
+use crate::api::{Client, Request, Response, Token};
 use crate::classic::Classic;
 use crate::config::Config;
 use crate::member::PendingJoin;
@@ -40,7 +41,7 @@ use crate::offsets::Offsets;
 use crate::responses;
 use crate::settings::Settings;
 pub use assign::{Assign, Assigned};
-use context::{ShardContext, ShardEffect, Timer};
+use context::{ShardContext, Timer};
 use fetch::WaitingFetch;
 use group::Group;
 
@@ -110,20 +111,6 @@ impl Shard {
         }
     }
 
-    /// Returns the next effect, or `None` if there is none at the moment.
-    ///
-    /// # Panics
-    /// Panics on an effect of a non-classic group. Callers that serve those use
-    /// [`next_effect`](ottla_coordinator::CoordinatorShard::next_effect).
-    pub fn poll_effect(&mut self) -> Option<Effect> {
-        Some(match self.context.effects.pop_front()? {
-            ShardEffect::Append(append) => Effect::Append(append),
-            ShardEffect::Reply(token, GroupResponse::Classic(response)) => Effect::Reply { token, response },
-            ShardEffect::Notice(notice) => Effect::Notice(notice),
-            other => panic!("GROUPS-31 {other:?} is not a classic effect; use next_effect"),
-        })
-    }
-
     /// Returns when [`Shard::tick`] must next be called. A past deadline means immediately.
     pub fn next_deadline(&self) -> Option<i64> {
         self.context.timers.next_deadline()
@@ -144,7 +131,7 @@ impl Shard {
         self
     }
 
-    /// Handles a request. Exactly one [`Effect::Reply`] with its `token` follows: immediately, when its
+    /// Handles a request. Exactly one [`Reply`](ottla_coordinator::Effect::Reply) with its `token` follows: immediately, when its
     /// records are committed, or (JoinGroup, SyncGroup) when the rebalance reaches that point.
     ///
     /// This does not fire expired timers. A caller that has fallen behind should pass in the queued requests

@@ -26,6 +26,3 @@ pub use group::{ShareConfig, ShareGroup};
 pub use heartbeat::check;
 pub use request::{ShareRequest, ShareResponse};
 pub use step::{PartitionsToInitialize, Step};
-
-#[allow(deprecated)]
-pub use crate::deprecated::Begin;

@@ -23,9 +23,6 @@ mod step;
 mod tests;
 mod topology;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::deprecated::Place;
 use crate::modern::{self, ModernGroup};
 pub use kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
 pub use request::{StreamsConfig, check};

@@ -31,7 +31,6 @@ pub fn commit_phase(generation: i32) -> Option<Phase> {
 
 /// What a partition is asked to do. Every command may be repeated, or arrive late.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Command {
     /// Changes nothing. Any replica responds, in any phase, and also for an ordinary topic.
     Inspect,
@@ -103,7 +102,6 @@ pub struct Request {
 /// A request or report that cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the import message is malformed, or is from a newer release")]
-#[non_exhaustive]
 pub struct Malformed;
 
 impl From<bytes::TryGetError> for Malformed {
@@ -175,7 +173,6 @@ impl Request {
 
 /// The result of a command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verdict {
     /// The command is done. For `Truncate` and `Finish`, it is settled.
     #[default]

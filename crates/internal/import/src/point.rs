@@ -64,7 +64,6 @@ impl PartitionPoint {
 
 /// One topic of a [`Point`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TopicPoint {
     /// The topic's ID at the source, in Kafka's text form.
     pub id: String,

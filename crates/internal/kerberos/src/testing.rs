@@ -77,7 +77,6 @@ pub fn cache(ticket: &Credential) -> Vec<u8> {
 
 /// The settings of the KDCs of all realms. Every realm trusts every other.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Kdc {
     /// The encryption type of all keys.
     pub etype: i32,

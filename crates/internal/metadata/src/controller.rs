@@ -291,12 +291,6 @@ impl Controller {
         }
     }
 
-    /// Deprecated name of [`Controller::mark_suspect`].
-    #[deprecated(note = "renamed to `mark_suspect`")]
-    pub fn doubt(&mut self, broker: i32, epoch: i64) {
-        self.mark_suspect(broker, epoch);
-    }
-
     /// Handles CreateAcls. An ACL that already exists succeeds without a record.
     pub fn create_acls(
         &self,

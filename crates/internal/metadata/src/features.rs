@@ -401,10 +401,6 @@ pub fn defaults(version: MetadataVersion) -> BTreeMap<String, i16> {
         .collect_btree()
 }
 
-/// Deprecated name of [`FeatureSet`].
-#[deprecated(note = "renamed to `FeatureSet`")]
-pub use self::FeatureSet as Offer;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -31,8 +31,3 @@ pub use error::MetadataError;
 pub use features::MetadataVersion;
 pub use image::Image;
 pub use supported_record::{UnsupportedRecord, decode_supported};
-#[allow(deprecated)]
-pub use {
-    decide::Refusal,
-    supported_record::{understood, understood_by},
-};

@@ -7,7 +7,6 @@ use crate::features::{self, FeatureSet};
 
 /// A metadata record that this release cannot replay.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum UnsupportedRecord {
     /// The record is malformed, or its type or version is unknown. Holds the decoder's message.
     #[error("a metadata record that this release does not know: {0}")]
@@ -32,24 +31,6 @@ pub fn decode_supported(levels: FeatureSet, framed: &[u8]) -> Result<MetadataRec
     let FeatureLevelRecord { name, feature_level: level } = feature.clone();
     let error = MetadataError::UnsupportedFeature { name, level, min: range.min, max: range.max };
     Err(UnsupportedRecord::FeatureLevel(error))
-}
-
-/// Calls [`decode_supported`] with the production feature levels.
-///
-/// # Errors
-/// The text of the [`UnsupportedRecord`].
-#[deprecated(note = "use `decode_supported`, which returns a typed error")]
-pub fn understood(framed: &[u8]) -> Result<MetadataRecord, String> {
-    decode_supported(FeatureSet::Finished, framed).map_err(|error| error.to_string())
-}
-
-/// Calls [`decode_supported`].
-///
-/// # Errors
-/// The text of the [`UnsupportedRecord`].
-#[deprecated(note = "use `decode_supported`, which returns a typed error")]
-pub fn understood_by(offer: FeatureSet, framed: &[u8]) -> Result<MetadataRecord, String> {
-    decode_supported(offer, framed).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ const MAX_NAME_CHARS: usize = 200;
 
 /// The attributes by which connections are grouped.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct ClientKey {
     /// The client id of the last request.
     pub client_id: String,

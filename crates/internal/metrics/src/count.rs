@@ -43,7 +43,6 @@ impl Count {
 /// The traffic counters of a partition, or their sums for a topic (Kafka's `BrokerTopicMetrics`). As in Kafka, a request
 /// counts once per partition.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct TopicTraffic {
     /// Records appended by producers.
     pub messages_in: Count,

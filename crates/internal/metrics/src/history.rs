@@ -28,7 +28,6 @@ pub fn traffic_of(counters: &TopicTraffic) -> Traffic {
 
 /// The node's counters at one time.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Reading {
     /// The time on the wall clock.
     pub time_ms: i64,

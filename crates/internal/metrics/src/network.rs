@@ -21,7 +21,6 @@ const MAX_SOFTWARE_CHARS: usize = 64;
 
 /// An API, with followers' fetches apart from consumers'.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Exhaustive: these two values determine Kafka's `request` label.
 pub struct RequestKind {
     /// The request's API.
     pub api: ApiKey,
@@ -50,7 +49,6 @@ pub type PhaseTimes = [Duration; 6];
 
 /// The metrics of one kind of request.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct RequestStats {
     /// The number of requests of each version.
     pub by_version: [u64; VERSIONS],

@@ -33,7 +33,6 @@
 mod api;
 mod collector;
 mod connections;
-mod deprecated;
 mod grpc;
 mod guard;
 mod health;
@@ -55,8 +54,6 @@ mod visibility;
 mod watch;
 
 pub use collector::Collector;
-#[allow(deprecated)]
-pub use deprecated::{Door, Figure, Kind, MonitoredNode, Observed, Open, Standing, WayIn};
 pub use observed::{
     ConsoleSettings, HistogramSample, LocalEndpoint, LocalNode, MetricSample, MetricType, NodeStatus,
     PublicEndpoints, RestartCheck, SaslListener, SchemaRegistryRequest, State,

@@ -36,7 +36,6 @@ pub struct PublicEndpoints {
 
 /// The console's configuration.
 #[derive(Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ConsoleSettings {
     /// Whether every change is rejected (`ottla.ops.read.only`).
     pub read_only: bool,
@@ -56,7 +55,6 @@ impl std::fmt::Debug for ConsoleSettings {
 
 /// A request of a console user to the node's own schema registry.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct SchemaRegistryRequest<'a> {
     /// The authenticated user, or `None` for the anonymous one.
     pub user: Option<&'a str>,

@@ -18,7 +18,6 @@ const MAX_AUTOMATON_BYTES: usize = 4 << 20;
 
 /// Why a pattern cannot be compiled or applied.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum PatternError {
     /// The pattern is malformed, or uses a construct that is not supported.
     #[error("{reason} near index {index}")]

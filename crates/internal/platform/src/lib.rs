@@ -29,7 +29,6 @@ pub const IS_PORTABLE: bool = cfg!(any(not(target_os = "linux"), feature = "port
 
 /// The memory of the machine. A value that the system does not report is `None`.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Memory {
     /// Physical memory, in bytes.
     pub total: Option<u64>,
@@ -41,7 +40,6 @@ pub struct Memory {
 
 /// The reason why a TCP port cannot be bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PortUsage {
     /// A process listens on the port. The process is `None` if it belongs to another user.
     Listener(Option<PortOwner>),
@@ -55,7 +53,6 @@ pub enum PortUsage {
 
 /// The process that has a socket open.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PortOwner {
     /// The process id.
     pub pid: u32,
@@ -65,7 +62,6 @@ pub struct PortOwner {
 
 /// A running process, as found by [`processes_with_argument`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProcessInfo {
     /// The process id.
     pub pid: u32,

@@ -1,9 +1,9 @@
 //! Conversion between Raft's batches and control records and Kafka's record format.
 
 use bytes::Bytes;
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_raft::{BatchMeta, Body, Control, Endpoints, HostPort, ReplicaKey, VersionRange, Voter, VoterSet};
 use ottla_records::control::{self, ControlError, ControlRecord, LeaderChange, LeaderChangeVoter};
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_records::{Batch, BatchBuilder, BatchError, NewRecord, RecordError};
 use uuid::Uuid;
 

@@ -8,10 +8,10 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_base::ids::Offset;
 use ottla_log::fs::{Disk, DiskFile, OpenMode};
 use ottla_raft::{EpochEnd, LogView};
 use ottla_records::crc::crc32c;
-use ottla_records::ids::Offset;
 
 use crate::files;
 

@@ -75,7 +75,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             kraft_version: 0,
             is_voter: false,
             is_listed: false,
-            strangers: std::collections::BTreeSet::new(),
+            inconsistent_cluster_id: std::collections::BTreeSet::new(),
             rivals: Vec::new(),
             misaddressed_voters: std::collections::BTreeSet::new(),
             is_unknown_to_quorum: false,

@@ -25,7 +25,7 @@ pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = Path::new(&name);
     let file = disk.open(temporary, OpenMode::Replace)?;
     file.write_at(&mut [IoSlice::new(bytes)], 0)?;
-    if !ottla_records::mutant::is("vote-unsynced") {
+    if !ottla_base::mutant::is("vote-unsynced") {
         file.sync()?;
     }
     drop(file);

@@ -12,9 +12,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::TimestampMs;
 use ottla_log::fs::Disk;
 use ottla_raft::{SnapshotContent, SnapshotId, VoterSet};
-use ottla_records::ids::TimestampMs;
 
 use crate::METADATA_DIRECTORY;
 use crate::files;

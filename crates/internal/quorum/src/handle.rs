@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Sender, bounded};
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_log::fs::Disk;
 use ottla_raft::{NotLeader, Proposed, Request, Response, SnapshotId, UpgradeError};
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use parking_lot::RwLock;
 
 use crate::listener::{ReplyTo, Status};

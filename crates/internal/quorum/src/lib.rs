@@ -13,7 +13,6 @@
 
 mod batches;
 mod committed;
-mod deprecated;
 mod driver;
 mod engine;
 pub mod files;
@@ -47,7 +46,3 @@ pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 pub const METADATA_TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(1);
 /// A batch of metadata records is at most this large (a constant of Kafka).
 pub const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
-
-/// Deprecated name of [`PendingCommands`].
-#[deprecated(note = "renamed to `PendingCommands`")]
-pub use self::PendingCommands as Arrived;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_raft::{Destination, Request, Rival, VoterSet};
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 
 use crate::handle::Reply;
 use crate::replica::QuorumError;
@@ -110,8 +110,7 @@ pub struct Status {
     /// Whether the voter set has this node, even if it cannot vote.
     pub is_listed: bool,
     /// The peers that responded with INCONSISTENT_CLUSTER_ID. Bootstrap servers have negative ids.
-    #[doc(alias = "inconsistent_cluster_id")]
-    pub strangers: BTreeSet<i32>,
+    pub inconsistent_cluster_id: BTreeSet<i32>,
     /// The leaders that this node does not follow, because their logs have another history.
     pub rivals: Vec<Rival>,
     /// The voters at whose addresses a node with another id or directory id has responded, while there is no leader.

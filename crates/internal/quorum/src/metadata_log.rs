@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_log::{Log, LogConfig, LogDir, OpenOptions, PartitionDir, ReadUpTo, Replicated};
 use ottla_raft::{Control, Election, History, LogView, Restored, SnapshotId};
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 
 use crate::batches::{self, MetadataError};
 use crate::replica::QuorumError;

@@ -7,10 +7,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_log::fs::RealDisk;
 use ottla_log::{DirOptions, LogDir};
 use ottla_raft::{Body, Control, Election, LogView, RECOVERY_EPOCHS, Restored, Voter, VoterSet};
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 
 use crate::metadata_log::{LogLimits, MetadataLog};
 use crate::refetch::{self, ABSTAINING, SETTING_ASIDE};

@@ -7,10 +7,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_base::ids::{Offset, TimestampMs};
 use ottla_log::fs::{Disk, OpenMode};
 use ottla_log::{LogDir, LogIdentity, PartitionDir};
 use ottla_raft::{Config, RestoreError};
-use ottla_records::ids::{Offset, TimestampMs};
 
 use crate::replica::QuorumError;
 use crate::snapshots::SnapshotError;

@@ -3,9 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_base::uuid_text;
 use ottla_log::fs::Disk;
 use ottla_raft::{Election, ReplicaKey};
-use ottla_records::uuid_text;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -88,7 +88,6 @@ fn format(election: &Election) -> String {
 
 /// The reason why a line is not a valid `quorum-state`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ParseError {
     /// The line is not JSON.
     #[error("not JSON: {0}")]
@@ -99,12 +98,6 @@ pub enum ParseError {
     /// A field is missing or has an invalid value.
     #[error("{0}")]
     InvalidField(String),
-}
-
-/// Parses the file's single line, with the error as text.
-#[deprecated(note = "use `parse_line`, which returns a typed error")]
-pub fn parse(line: &str) -> Result<Election, String> {
-    parse_line(line).map_err(|error| error.to_string())
 }
 
 /// Parses the file's single line.

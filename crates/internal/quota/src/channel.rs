@@ -30,7 +30,6 @@ struct CachedQuotas {
 
 /// The quotas that apply to a client.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Quotas {
     /// `producer_byte_rate`.
     pub produce: Option<Quota>,

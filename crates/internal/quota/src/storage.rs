@@ -35,7 +35,6 @@ impl Volume {
 
 /// The factor for the produce quota, and its reason.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct ThrottleFactor {
     /// From 0, which stops producers, to 1.
     pub value: f64,

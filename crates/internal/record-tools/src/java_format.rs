@@ -66,7 +66,6 @@ const MONTHS: [&str; 12] = [
 
 /// An invalid `SimpleDateFormat` pattern. The messages are Java's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum DatePatternError {
     /// A `'` is not closed.
     #[error("Unterminated quote")]
@@ -113,12 +112,6 @@ impl DateFormat {
             }
         }
         Ok(DateFormat { pieces, offset })
-    }
-
-    /// Like [`DateFormat::parse`], with the error as text.
-    #[deprecated(note = "use `DateFormat::parse`, which returns a typed error")]
-    pub fn new(pattern: &str) -> Result<DateFormat, String> {
-        DateFormat::parse(pattern).map_err(|error| error.to_string())
     }
 
     /// Formats a time in milliseconds since the Unix epoch.

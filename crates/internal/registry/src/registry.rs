@@ -16,7 +16,6 @@ use crate::state::{Found, State};
 
 /// The outcome of a request.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Decision {
     /// The records to append as one batch, directly after those that the registry has applied.
     pub records: Vec<Record>,

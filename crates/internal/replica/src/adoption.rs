@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_base::mutant;
 use ottla_import::Phase;
 use ottla_log::{Error, LogPrefix};
 use ottla_records::control::end_transaction_batch;
-use ottla_records::mutant;
 use ottla_replication::leader::LogEnds;
 use ottla_tiering::{RemoteLog, RemoteSegment};
 use tracing::{error, info, warn};
@@ -18,7 +18,6 @@ use crate::{Host, Replica};
 
 /// The requests that a new leader rejects until it knows whether the store has records beyond its log end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TierHold {
     /// It serves all requests.
     #[default]
@@ -47,7 +46,7 @@ impl Replica {
             self.leader().is_some_and(|leader| leader.isr().len() == 1 && leader.partition_epoch() > 0);
         let is_suspect = is_alone && self.leader_epoch > 0 && !mutant::is("tier-leader-shadows-store");
         self.tier_hold = match (&self.log, remote) {
-            _ if !is_suspect || !self.config.remote.enabled => TierHold::None,
+            _ if !is_suspect || !self.config.remote_storage => TierHold::None,
             (Some(log), _) if log.log_end() == 0 && self.may_have_lost_log => TierHold::All,
             _ if !self.lost_markers().is_empty() => TierHold::All,
             // A process before this one may have created the log.
@@ -63,7 +62,7 @@ impl Replica {
     #[must_use]
     pub fn tier_hold(&self) -> TierHold {
         let applies =
-            self.tier_hold != TierHold::None && self.config.remote.enabled && self.leader().is_some();
+            self.tier_hold != TierHold::None && self.config.remote_storage && self.leader().is_some();
         if applies { self.tier_hold } else { TierHold::None }
     }
 
@@ -126,7 +125,7 @@ impl Replica {
     /// Returns the remote segment after which this leader's log should continue, if it ends earlier.
     #[must_use]
     pub fn continuation(&self, remote: &RemoteLog, host: &impl Host) -> Option<Arc<RemoteSegment>> {
-        self.leader_view(host).filter(|_| self.config.remote.enabled)?.continuation(remote).cloned()
+        self.leader_view(host).filter(|_| self.config.remote_storage)?.continuation(remote).cloned()
     }
 
     /// Restarts this leader's log after `segment`, whose indexes are in `prefix`. Returns false if that is no longer its

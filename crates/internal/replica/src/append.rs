@@ -1,9 +1,10 @@
 //! The leader's append path (Kafka's `Partition.appendRecordsToLeader`).
 
+use ottla_base::mutant;
 use ottla_log::{AppendError, Error, LeaderAppend, Origin, Transaction, VerificationGuard};
 use ottla_protocol::ErrorCode;
 use ottla_records::validate::{Accepted, Rejected};
-use ottla_records::{Batch, TimestampType, mutant};
+use ottla_records::{Batch, TimestampType};
 use ottla_replication::leader::Admission;
 use tracing::{error, info};
 

@@ -7,8 +7,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use ottla_base::mutant;
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, Log, LogDir, OpenOptions};
-use ottla_records::mutant;
 
 const KINDS: [CheckpointKind; 4] = [
     CheckpointKind::RecoveryPoint,

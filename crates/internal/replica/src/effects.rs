@@ -1,7 +1,7 @@
 //! The side effects of replica calls, which the caller carries out.
 
+use ottla_base::mutant;
 use ottla_log::Log;
-use ottla_records::mutant;
 use ottla_replication::leader::Proposal;
 
 use crate::Replica;
@@ -25,7 +25,6 @@ pub struct Effects {
 
 /// The delayed operations that [`Effects::wakes`] concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Exhaustive: a caller that ignored a new case would leave operations asleep.
 pub enum Change {
     /// Only the log end offset moved, which concerns only the fetches of followers.
     LogEnd,
@@ -55,17 +54,10 @@ impl NotifiedOffsets {
 }
 
 impl Replica {
-    /// Takes the accumulated effects. Call it after every method that takes a [`Host`](crate::Host) or closes
-    /// the replica, before the next call.
+    /// Takes the accumulated effects. Call it after every method that takes a [`Host`](crate::Host) or closes the replica, before
+    /// the next call. The change is present if [`Effects::wakes`] is set, so that the caller wakes only the operations concerned.
     #[inline]
-    pub fn take_effects(&mut self) -> Effects {
-        self.take_effects_with_change().0
-    }
-
-    /// Like [`Replica::take_effects`], for a caller that wakes only the operations that are concerned. The change is
-    /// present if [`Effects::wakes`] is set.
-    #[inline]
-    pub fn take_effects_with_change(&mut self) -> (Effects, Option<Change>) {
+    pub fn take_effects(&mut self) -> (Effects, Option<Change>) {
         let mut effects = std::mem::take(&mut self.effects);
         let mut change = effects.wakes.then_some(Change::Other);
         if let Some(log) = &self.log {

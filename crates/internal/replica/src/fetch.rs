@@ -1,9 +1,9 @@
 //! The Fetch path of a partition: reading records and tracking follower progress (Kafka's
 //! `Partition.fetchRecords`).
 
+use ottla_base::mutant;
 use ottla_log::{ReadUpTo, Slice};
 use ottla_protocol::ErrorCode;
-use ottla_records::mutant;
 use ottla_replication::follower::Fetch;
 use ottla_replication::leader::FetchRejection;
 use ottla_replication::{BrokerId, Ends, EpochEnd, compare_ends};
@@ -55,7 +55,6 @@ impl FetchRead {
 
 /// The failure of a read from the log.
 #[derive(Debug)]
-// Exhaustive: a caller must decide for every case whether to respond or to try again.
 pub enum ReadError {
     /// The error for the response.
     Failed(ErrorCode),

@@ -1,7 +1,7 @@
 //! Scheduling the background flush of rolled segments, for leaders and followers alike, and taking the results of flushes.
 
+use ottla_base::mutant;
 use ottla_log::{FlushWork, Flushed, Log};
-use ottla_records::mutant;
 use tracing::error;
 
 use crate::role::Role;

@@ -1,10 +1,11 @@
 //! The follower side of a partition: builds requests to the leader and applies the responses to the local log
 //! (the per-partition part of Kafka's `ReplicaFetcherThread`).
 
+use ottla_base::mutant;
 use ottla_log::{AppendError, Error, Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
+use ottla_records::Entry;
 use ottla_records::gaps::Jump;
-use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
 use ottla_replication::follower::{
     AppendFailure, Fetch, FetchError, FetchResult, LeaderOffset, Next, OffsetQuery, OffsetsError, Step,

@@ -1,12 +1,13 @@
 //! The partition commands of a restore or a mirror ([`ottla_import::command`]), and what a topic's import state forbids.
 
-use ottla_config::TopicRules;
+use ottla_base::mutant;
+use ottla_config::TopicConfig;
 use ottla_import::command::{Command, Report, Request, Verdict, gapless_end};
 use ottla_import::{EPOCH_JUMP, PartitionPoint, Phase};
 use ottla_log::{AppendError, Error, Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
 use ottla_records::control::end_transaction_batch;
-use ottla_records::{Batch, Entry, mutant};
+use ottla_records::{Batch, Entry};
 use ottla_replication::leader::LogEnds;
 use ottla_tiering::RemoteLog;
 use tracing::{error, info};
@@ -31,7 +32,6 @@ pub(crate) struct ImportProgress {
 
 /// The result of [`Replica::import_unflushed`].
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Imported {
     /// The replica's state after the command.
     pub report: Report,
@@ -448,7 +448,7 @@ impl Replica {
     }
 
     /// Call this when the configuration is about to become `new`.
-    pub(crate) fn apply_import_state(&mut self, new: &TopicRules) {
+    pub(crate) fn apply_import_state(&mut self, new: &TopicConfig) {
         let (before, after) = (self.config.import(), new.import());
         // A replica that was away during the release still has the records after the point.
         let is_compared = matches!(self.import_phase(), Some(Phase::Ready | Phase::Frozen))

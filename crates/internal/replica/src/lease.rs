@@ -4,8 +4,8 @@
 //! reassignment, so the host must also [confirm](Replica::leadership_witnesses) the leadership before it returns an error that
 //! makes a client drop its state.
 
+use ottla_base::mutant;
 use ottla_protocol::ErrorCode;
-use ottla_records::mutant;
 use ottla_replication::BrokerId;
 
 use crate::{AppendRejection, Host, Replica};

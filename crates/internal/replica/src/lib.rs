@@ -6,7 +6,6 @@ mod append;
 mod checkpoints;
 mod compact;
 mod copied_tail;
-mod deprecated;
 mod effects;
 mod end_gap;
 mod fetch;
@@ -51,31 +50,3 @@ pub use repair::{RepairStep, Repairing};
 pub use replica::Replica;
 pub use storage::log_config;
 pub use write_queue::WriteQueue;
-
-/// Deprecated name of [`FollowerRequest`].
-#[deprecated(note = "renamed to `FollowerRequest`")]
-pub use self::FollowerRequest as Question;
-
-/// Deprecated name of [`Requester`].
-#[deprecated(note = "renamed to `Requester`")]
-pub use self::Requester as Asker;
-
-/// Deprecated name of [`OffsetSpec`].
-#[deprecated(note = "renamed to `OffsetSpec`")]
-pub use self::OffsetSpec as Moment;
-
-/// Deprecated name of [`AppendRejection`].
-#[deprecated(note = "renamed to `AppendRejection`")]
-pub use self::AppendRejection as AppendRefusal;
-
-/// Deprecated name of [`CleaningStep`].
-#[deprecated(note = "renamed to `CleaningStep`")]
-pub use self::CleaningStep as Turn;
-
-/// Deprecated name of [`ReplicaOwner`].
-#[deprecated(note = "renamed to `ReplicaOwner`")]
-pub use self::ReplicaOwner as Holder;
-
-/// Deprecated name of [`CompressionBuffers`].
-#[deprecated(note = "renamed to `CompressionBuffers`")]
-pub type Tools = CompressionBuffers;

@@ -3,9 +3,9 @@
 //! The leader responds when it and every electable follower have the offset in their checkpoint files. A follower
 //! therefore reports only its durable log start offset. The host writes the file in the background.
 
+use ottla_base::mutant;
 use ottla_log::{Log, OpenOptions};
 use ottla_protocol::ErrorCode;
-use ottla_records::mutant;
 
 use crate::Replica;
 use crate::role::Role;

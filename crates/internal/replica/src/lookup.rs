@@ -1,9 +1,10 @@
 //! Partition queries: ListOffsets, OffsetForLeaderEpoch, DescribeProducers and coordinator loading; also
 //! DeleteRecords.
 
+use ottla_base::mutant;
 use ottla_log::{Log, ReadUpTo, Slice};
 use ottla_protocol::ErrorCode;
-use ottla_records::{Decompressor, mutant};
+use ottla_records::Decompressor;
 use tracing::error;
 
 use crate::fetch::ReadError;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_base::mutant;
+use ottla_config::TopicConfig;
 use ottla_log::{ClosedLogs, Error, LoadReport, Log, LogConfig, LogDir, OpenOptions, PartitionDir, Repair};
-use ottla_records::mutant;
 use uuid::Uuid;
 
 use crate::{Checkpoints, partial_copy};
@@ -82,7 +82,7 @@ impl Opening<'_> {
     ///
     /// # Errors
     /// As [`Opening::open_whole`].
-    pub fn open_for(&self, topic: &TopicRules) -> Result<Opened, Error> {
+    pub fn open_for(&self, topic: &TopicConfig) -> Result<Opened, Error> {
         self.check_remote_producers(topic)?;
         self.open_whole()
     }
@@ -92,7 +92,7 @@ impl Opening<'_> {
     ///
     /// # Errors
     /// As [`Opening::open_whole`].
-    pub fn open_repairable(&self, topic: &TopicRules) -> Result<Opened, Error> {
+    pub fn open_repairable(&self, topic: &TopicConfig) -> Result<Opened, Error> {
         self.check_remote_producers(topic)?;
         match self.open_log(true, Some(topic)) {
             Err(Error::Corrupt { .. }) if mutant::is("damaged-log-opened-as-new") => {
@@ -102,8 +102,8 @@ impl Opening<'_> {
         }
     }
 
-    fn check_remote_producers(&self, topic: &TopicRules) -> Result<(), Error> {
-        if let Some(found) = self.found.filter(|_| topic.remote.enabled) {
+    fn check_remote_producers(&self, topic: &TopicConfig) -> Result<(), Error> {
+        if let Some(found) = self.found.filter(|_| topic.remote_storage) {
             let (dir, partition) = (self.dir, &self.partition);
             match Log::check_remote_producers(dir, partition, found.log_start.unwrap_or(0)) {
                 Err(Error::Corrupt { path, .. })
@@ -133,7 +133,7 @@ impl Opening<'_> {
     }
 
     /// With `repairable`, the topic's configuration, the log may have holes.
-    fn open_log(&self, must_be_whole: bool, repairable: Option<&TopicRules>) -> Result<Opened, Error> {
+    fn open_log(&self, must_be_whole: bool, repairable: Option<&TopicConfig>) -> Result<Opened, Error> {
         let Opening { dir, partition, .. } = self;
         let (found, mut options) = (self.found.unwrap_or_default(), self.options());
         // The cleaner's checkpoint stays when `cleanup.policy` changes. The gaps of Apache Kafka's compaction are no lost
@@ -146,7 +146,7 @@ impl Opening<'_> {
         let (mut log, mut report) = if self.found.is_none() {
             (Log::create(dir, partition, Some(self.topic_id), &options)?, LoadReport::default())
         } else if let Some(topic) = repairable {
-            Log::open_repairable(dir, partition, &options, self.closed, topic.remote.enabled)?
+            Log::open_repairable(dir, partition, &options, self.closed, topic.remote_storage)?
         } else {
             Log::open_tiered(dir, partition, &options, self.closed)?
         };

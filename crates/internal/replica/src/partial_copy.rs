@@ -7,8 +7,9 @@
 //! Until it joins the ISR, such a *partial copy* therefore accepts compacted batches only from the leader that it has all of its
 //! records from, and otherwise starts again. Its high watermark is checkpointed as 0, which identifies it after a restart.
 
+use ottla_base::mutant;
 use ottla_log::Log;
-use ottla_records::{Entry, mutant};
+use ottla_records::Entry;
 use ottla_replication::BrokerId;
 
 use crate::{Host, Replica};

@@ -1,7 +1,7 @@
 //! Validation and recompression of produced batches (Kafka's `LogValidator`). It runs without the replica's
 //! lock, so other appends can proceed.
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_config::topic::{Compression as TopicCompression, TimestampType as TopicTimestampType};
 use ottla_protocol::ErrorCode;
 use ottla_records::validate::{self, Accepted, Rejected, Rules};
@@ -35,7 +35,7 @@ pub struct ProduceRules {
 }
 
 impl ProduceRules {
-    pub(crate) fn of(config: &TopicRules) -> ProduceRules {
+    pub(crate) fn of(config: &TopicConfig) -> ProduceRules {
         let rules = Rules {
             max_batch_bytes: config.max_message_bytes.max(0) as usize,
             require_keys: config.cleanup.compact,

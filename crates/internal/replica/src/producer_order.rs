@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use ottla_records::{BatchHeader, mutant};
+use ottla_base::mutant;
+use ottla_records::BatchHeader;
 use uuid::Uuid;
 
 /// The most producers and partitions that are remembered.

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_base::{mutant, uuid_text};
 use ottla_log::Log;
 use ottla_protocol::ErrorCode;
-use ottla_records::{mutant, uuid_text};
 use uuid::Uuid;
 
 use crate::{Host, Replica};
@@ -17,7 +17,6 @@ use crate::{Host, Replica};
 ///
 /// The offset is part of the key, so that a delayed request neither lowers nor removes a later deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecordedDeletion {
     /// The partition's topic.
     pub topic_id: Uuid,

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use bytes::Bytes;
+use ottla_base::mutant;
 use ottla_log::{AbortedTxn, Log, ReadUpTo, Slice};
-use ottla_records::{Entry, mutant};
+use ottla_records::Entry;
 use ottla_tiering::{Extent, Lineage, RemoteLog, RemoteSegment};
 
 use crate::tier::lineage;
@@ -43,7 +44,6 @@ pub trait RemoteSource {
 }
 
 /// The reason why remote records cannot be served. None may become OFFSET_OUT_OF_RANGE, which makes consumers skip records.
-// Exhaustive: a read involves only the store, the metadata and the local log.
 #[derive(Debug)]
 pub enum RemoteReadError<E> {
     /// The store failed.

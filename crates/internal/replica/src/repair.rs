@@ -9,9 +9,9 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
+use ottla_base::mutant;
 use ottla_log::{CheckedSegment, Error, Examination, Log, Offered, ReadUpTo, Rewrite, RewriteStep, Slice};
 use ottla_protocol::ErrorCode;
-use ottla_records::mutant;
 use ottla_replication::follower::Fetch;
 use ottla_replication::repair::{Decision, Round, Shortage, Situation};
 use ottla_replication::{BrokerId, EpochEnd};
@@ -24,7 +24,6 @@ use crate::{Fetched, Host, Replica, TierHold};
 
 /// The next step of a [`Repairing`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Exhaustive: a caller that ignored a new case would leave the replica damaged.
 pub enum RepairStep {
     /// Call [`Repairing::work`], without the replica's lock.
     Work,

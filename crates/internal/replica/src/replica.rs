@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 use ottla_records::gaps::{Continuity, Jump};
@@ -32,7 +32,7 @@ pub struct Replica {
     pub(crate) role: Role,
     pub(crate) leader_epoch: i32,
     pub(crate) tier_hold: TierHold,
-    pub(crate) config: Arc<TopicRules>,
+    pub(crate) config: Arc<TopicConfig>,
     pub(crate) effects: Effects,
     pub(crate) notified: NotifiedOffsets,
     pub(crate) segment_flush: SegmentFlush,
@@ -59,8 +59,8 @@ pub struct Replica {
 impl Replica {
     /// Creates a replica with no known leader.
     #[must_use]
-    pub fn new(mut log: Log, config: Arc<TopicRules>) -> Replica {
-        log.set_tiered(log.is_tiered() || config.remote.enabled);
+    pub fn new(mut log: Log, config: Arc<TopicConfig>) -> Replica {
+        log.set_tiered(log.is_tiered() || config.remote_storage);
         log.set_hold(config.import().map(|_| 0));
         log.await_confirmation();
         let role = Role::Idle;
@@ -145,12 +145,12 @@ impl Replica {
 
     /// Returns the topic's configuration.
     #[must_use]
-    pub fn config(&self) -> &Arc<TopicRules> {
+    pub fn config(&self) -> &Arc<TopicConfig> {
         &self.config
     }
 
     /// Applies a new topic configuration to the log.
-    pub(crate) fn apply_config(&mut self, config: Arc<TopicRules>, host: &impl Host) {
+    pub(crate) fn apply_config(&mut self, config: Arc<TopicConfig>, host: &impl Host) {
         self.apply_import_state(&config);
         if let Some(log) = &mut self.log
             && !Arc::ptr_eq(&self.config, &config)

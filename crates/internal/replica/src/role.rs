@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_base::mutant;
+use ottla_config::TopicConfig;
 use ottla_import::Phase;
 use ottla_log::{Log, ReadUpTo};
 use ottla_protocol::ErrorCode;
-use ottla_records::{Batch, mutant};
+use ottla_records::Batch;
 use ottla_replication::leader::{self, Acks, AlterPartitionResult, Assignment, Leader, Progress, Proposal};
 use ottla_replication::{BrokerId, Follower, follower};
 use tracing::warn;
@@ -22,7 +23,7 @@ pub(crate) enum Role {
     Follows(Box<Follower>),
 }
 
-fn leader_settings(config: &TopicRules, host: &impl Host) -> leader::Settings {
+fn leader_settings(config: &TopicConfig, host: &impl Host) -> leader::Settings {
     leader::Settings {
         min_insync_replicas: config.min_insync_replicas.max(1) as usize,
         replica_lag_time_max_ms: host.replica_lag_time_max_ms(),
@@ -36,7 +37,7 @@ pub(crate) fn follower_ends(log: &Log) -> follower::LogEnds {
 impl Replica {
     /// Makes this replica the leader, or updates the assignment if it already is (Kafka's
     /// `Partition.makeLeader`).
-    pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicRules>, host: &impl Host) {
+    pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicConfig>, host: &impl Host) {
         self.apply_config(config, host);
         if self.leader().is_none() {
             self.is_end_unchecked = true;
@@ -94,14 +95,20 @@ impl Replica {
         self.advance(progress);
         self.apply_tiering(host);
         // Tiered storage may have the next offset, so a tiered log waits for the retention check after its hold.
-        if !self.config.remote.enabled {
+        if !self.config.remote_storage {
             self.repair_log_end(host);
         }
     }
 
     /// Makes this replica a follower of `leader` (Kafka's `Partition.makeFollower`). Ignores an older leader
     /// epoch.
-    pub fn follow(&mut self, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>, host: &impl Host) {
+    pub fn follow(
+        &mut self,
+        leader: BrokerId,
+        leader_epoch: i32,
+        config: Arc<TopicConfig>,
+        host: &impl Host,
+    ) {
         if leader_epoch < self.leader_epoch && !self.drop_batch_of_unknown_epoch(leader_epoch, host) {
             return;
         }
@@ -164,7 +171,7 @@ impl Replica {
     }
 
     /// Applies a new topic configuration.
-    pub fn configure(&mut self, config: Arc<TopicRules>, host: &impl Host) {
+    pub fn configure(&mut self, config: Arc<TopicConfig>, host: &impl Host) {
         self.apply_config(config, host);
         let Role::Leads(leader) = &mut self.role else { return };
         let progress = leader.configure(leader_settings(&self.config, host), host, host.now_ms());

@@ -3,9 +3,9 @@
 //! Every decision takes the partition's [`RemoteLog`] as an argument. The replica keeps no copy of it that a truncation or
 //! a leader change could outdate.
 
+use ottla_base::mutant;
 use ottla_log::disk_space::Level;
 use ottla_log::{Error, ExportedSegment, Log, LogPrefix};
-use ottla_records::mutant;
 use ottla_replication::follower::{Fetch, Follower, Settings};
 use ottla_tiering::{DeletionReason, LeaderView, Lineage, RemoteLog, RemoteSegment, TopicIdPartition};
 use tracing::{error, info};
@@ -39,7 +39,7 @@ impl Replica {
     /// starting broker replays configurations from before tiering was enabled. A leader always has it.
     #[inline]
     pub(crate) fn apply_tiering(&mut self, host: &impl Host) {
-        let is_enabled = self.config.remote.enabled;
+        let is_enabled = self.config.remote_storage;
         let is_check_due = self.is_last_epoch_unchecked && host.has_current_metadata();
         if let Some(log) = &mut self.log
             && log.is_tiered() != is_enabled
@@ -78,7 +78,7 @@ impl Replica {
         host: &impl Host,
     ) -> Result<usize, Error> {
         let config = self.config.clone();
-        let (rules, checkpointed) = (config.remote, self.log_start.durable(i64::MAX));
+        let (rules, checkpointed) = (config.remote(), self.log_start.durable(i64::MAX));
         let deleted =
             self.maintain(host, |log| match remote.filter(|_| rules.enabled && !rules.copy_disabled) {
                 _ if awaits_checkpoint(log, checkpointed, host) => {
@@ -115,7 +115,7 @@ impl Replica {
     /// # Errors
     /// The disk failed.
     pub fn uploaded_segments(&mut self, remote: &RemoteLog) -> Result<Vec<(i64, u32)>, Error> {
-        let Some(log) = self.log.as_mut().filter(|_| self.config.remote.enabled) else {
+        let Some(log) = self.log.as_mut().filter(|_| self.config.remote_storage) else {
             return Ok(Vec::new());
         };
         let end = uploaded_end(log, remote);
@@ -130,7 +130,7 @@ impl Replica {
     /// # Errors
     /// The disk failed.
     pub fn delete_uploaded(&mut self, count: usize, remote: &RemoteLog, now_ms: i64) -> Result<usize, Error> {
-        let Some(log) = self.log.as_mut().filter(|_| self.config.remote.enabled) else { return Ok(0) };
+        let Some(log) = self.log.as_mut().filter(|_| self.config.remote_storage) else { return Ok(0) };
         log.delete_uploaded(count, uploaded_end(log, remote), now_ms)
     }
 
@@ -161,7 +161,7 @@ impl Replica {
         remote: &RemoteLog,
         host: &impl Host,
     ) -> Result<Option<(RemoteSegment, ExportedSegment)>, Error> {
-        let rules = self.config.remote;
+        let rules = self.config.remote();
         if let Some(log) = self.log.as_mut().filter(|_| rules.enabled) {
             log.restore_leader_epochs()?;
         }
@@ -232,7 +232,7 @@ impl Replica {
         let Some(mut view) = self.leader_view(host).filter(|_| self.tier_hold() == TierHold::None) else {
             return Vec::new();
         };
-        let rules = self.config.remote;
+        let rules = self.config.remote();
         if !rules.enabled {
             // A later leader may have seen tiering enabled again.
             let known = remote
@@ -275,7 +275,7 @@ impl Replica {
     ) -> Result<bool, Error> {
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return Ok(false) };
         let is_current = follower.leader_epoch() == request.leader_epoch && log.log_end() == request.offset;
-        if !is_current || !self.config.remote.enabled || prefix.end <= request.offset {
+        if !is_current || !self.config.remote_storage || prefix.end <= request.offset {
             return Ok(false);
         }
         log.dir().check_descriptors()?;

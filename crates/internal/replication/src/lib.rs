@@ -17,7 +17,6 @@
 //! are Kafka's.
 
 mod brokers;
-mod deprecated;
 mod divergence;
 pub mod follower;
 mod invariants;

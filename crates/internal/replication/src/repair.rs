@@ -9,7 +9,6 @@ use crate::BrokerId;
 
 /// The reason why a replica has not provided the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Shortage {
     /// It did not respond, or may have the batch but cannot serve it now.
     Unavailable,
@@ -27,7 +26,6 @@ pub enum Shortage {
 
 /// What the damaged replica knows.
 #[derive(Clone, Copy, Debug)]
-// Exhaustive: the decision needs every field, so a new one must make callers fail to compile.
 pub struct Situation<'a> {
     /// The first offset that it needs.
     pub offset: Offset,
@@ -45,7 +43,6 @@ pub struct Situation<'a> {
 
 /// The next action of a damaged replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// Exhaustive: a caller that ignored a new case would stay damaged.
 pub enum Decision {
     /// Request the batch from this replica.
     Fetch(BrokerId),

@@ -4,7 +4,6 @@ pub mod authorizer;
 #[cfg(feature = "tls")]
 mod certificate;
 pub mod delegation_token;
-mod deprecated;
 #[cfg(feature = "tls")]
 mod der;
 pub mod guard;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 use uuid::Uuid;
 
 /// Identifies a share partition: one topic partition as consumed by one share group.

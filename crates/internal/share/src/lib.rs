@@ -13,7 +13,6 @@
 //! writes and responses. A broken invariant panics with a message that starts with `SHARE-` and a number.
 //! Requests and records cannot cause that.
 
-mod deprecated;
 mod key;
 mod leader;
 mod log_batches;
@@ -23,10 +22,6 @@ mod sessions;
 mod shard;
 mod state_batch;
 
-#[allow(deprecated)]
-pub use deprecated::{
-    Errand, LedEffect, LedPartition, Stored, Taken, Wanted, is_coordinator_away, told_to_member,
-};
 pub use key::SharePartitionKey;
 pub use leader::{
     AcquiredRecords, LeaderEffect, LeaderSharePartition, LogRead, is_coordinator_unavailable, member_error,

@@ -173,7 +173,7 @@ mod tests {
     /// Compares the merge with the same rule applied to each offset separately.
     #[test]
     fn each_offset_has_its_strongest_state() {
-        let mut random = ottla_records::random::Random::new(1);
+        let mut random = ottla_base::random::Random::new(1);
         for _ in 0..2_000 {
             let mut draw = |count: usize| -> Vec<StateBatch> {
                 let one = |_| {

@@ -21,7 +21,6 @@ pub struct MetadataCache {
 
 /// The reason why a record changed nothing. Retries and races between leaders cause these, so they are not errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Ignored {
     /// The segment is already deleted, or its first record has expired.
     #[error("the segment is unknown")]

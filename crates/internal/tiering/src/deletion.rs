@@ -48,7 +48,6 @@ impl fmt::Display for DeletionReason {
 
 /// What a broker can do in the store, according to its last check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StoreAccess {
     /// The store is unreachable, or is not this cluster's.
     None,

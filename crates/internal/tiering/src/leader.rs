@@ -17,7 +17,6 @@ pub const ABANDONED_AFTER_MS: i64 = 10 * 60_000;
 /// Its methods need metadata that has been read to the end since the process started, and that is no older than this
 /// view. They keep no state of their own, so a new leader decides exactly as the old one would.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct LeaderView {
     /// This broker's id.
     pub broker_id: i32,

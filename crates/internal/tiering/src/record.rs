@@ -20,7 +20,6 @@ const MAX_TOPIC_BYTES: usize = 249;
 
 /// A record of the metadata topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MetadataRecord {
     /// An upload starts (`RemoteLogSegmentMetadataRecord`).
     Segment(RemoteSegment),
@@ -32,7 +31,6 @@ pub enum MetadataRecord {
 
 /// A segment's change of state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SegmentUpdate {
     /// The partition.
     pub partition: TopicIdPartition,
@@ -53,7 +51,6 @@ pub struct SegmentUpdate {
 
 /// A step in the deletion of a whole partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PartitionDelete {
     /// The partition.
     pub partition: TopicIdPartition,

@@ -22,7 +22,6 @@ pub struct SegmentTask {
 }
 
 /// The work that a [`SegmentTask`] needs next.
-// Exhaustive: a host must carry out every step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// Append this record to the metadata topic with `acks=all`, and read the topic up to it.

@@ -41,6 +41,7 @@ pub(crate) async fn print_api_versions(cluster: &Cluster, out: &mut Out) -> Resu
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: KAFKA_VERSION.into(),
+        ..Default::default()
     };
     for (node, response) in cluster.each(&request).await {
         let rack = node.rack.as_deref().unwrap_or("null");

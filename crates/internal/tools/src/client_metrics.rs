@@ -6,10 +6,10 @@ use std::process::ExitCode;
 
 use ottla_admin::ConfigResourceType::ClientMetrics;
 use ottla_admin::{Admin, ConfigChange};
+use ottla_base::uuid_text;
 use ottla_cli::args::jopt::{ParsedOptions, Parser};
 use ottla_cli::runtime::{self, Out, Stop, ToolException, java};
 use ottla_client::Cluster;
-use ottla_records::uuid_text;
 
 use crate::shared;
 use crate::to_exception;

@@ -193,6 +193,7 @@ async fn features_of(
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: KAFKA_VERSION.into(),
+        ..Default::default()
     };
     let response = match node_id {
         Some(id) => cluster.node(id, &request).await,

@@ -117,13 +117,6 @@ pub fn suggest_command(name: &str) -> Option<String> {
     args::nearest::nearest(name, known.iter().map(String::as_str)).map(str::to_owned)
 }
 
-/// Deprecated name of [`suggest_command`].
-#[deprecated(note = "renamed to `suggest_command`")]
-#[must_use]
-pub fn meant(name: &str) -> Option<String> {
-    suggest_command(name)
-}
-
 /// The implemented Kafka tools, without the `kafka-` prefix. `server-start` is implemented in the server
 /// crate.
 pub const KAFKA_TOOLS: &[&str] = &[

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
+use ottla_base::uuid_text;
 use ottla_cli::args::argparse::{Arg, Namespace, Parser};
 use ottla_cli::config_file;
 use ottla_cli::runtime::{self, Out, Stop, ToolException};
@@ -17,7 +18,6 @@ use ottla_protocol::messages::{
     AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, add_raft_voter_request::Listener,
 };
 use ottla_records::clock::now_ms;
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use crate::shared;

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-pub use ottla_coordinator::{AppendId, Record, Token};
+use ottla_base::ids::{ProducerEpoch, ProducerId};
+pub use ottla_coordinator::{Append, AppendId, Record, Token};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
@@ -12,7 +13,6 @@ use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
 use ottla_protocol::messages::list_transactions_response::ListTransactionsResponse;
-use ottla_records::ids::{ProducerEpoch, ProducerId};
 
 use crate::txn::TopicPartition;
 
@@ -84,15 +84,6 @@ pub enum Response {
     List(ListTransactionsResponse),
 }
 
-/// Records to append to the shard's partition: in one batch, all or none.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Append {
-    /// Identifies the append when its outcome is reported: committed (below the high watermark) or failed.
-    pub id: AppendId,
-    /// Never empty.
-    pub records: Vec<Record>,
-}
-
 /// The commit or abort markers of one transaction, to send to the partition leaders.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Markers {
@@ -112,24 +103,6 @@ pub struct Markers {
     pub transaction_version: i16,
     /// The partitions to write to; never empty.
     pub partitions: Vec<TopicPartition>,
-}
-
-/// An action for the caller. Effects must be processed in order.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Effect {
-    /// Append these records, and report with [`Shard::appended`](crate::Shard::appended).
-    Append(Append),
-    /// Write these markers, and report with [`Shard::marked`](crate::Shard::marked).
-    Mark(Markers),
-    /// Send this response. Every request gets exactly one.
-    Reply {
-        /// The request's token.
-        token: Token,
-        /// The response.
-        response: Response,
-    },
-    /// An event for logs or metrics. It never requires action.
-    Notice(Notice),
 }
 
 /// An event for logs and metrics.
@@ -204,3 +177,6 @@ impl fmt::Display for Notice {
         }
     }
 }
+
+/// An action that a [`Shard`](crate::Shard) asks its caller to perform.
+pub type Effect = ottla_coordinator::Effect<crate::Shard>;

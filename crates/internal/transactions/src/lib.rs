@@ -12,7 +12,7 @@
 //! tick, next_deadline                   transaction timeouts, id expiration, marker retries
 //! appended, marked                      report the outcome of an append or of markers
 //! unload                                leadership of the partition is lost
-//! poll_effect                           take the resulting effects in order
+//! next_effect                           take the resulting effects in order
 //! ```
 //!
 //! [`ottla_coordinator::ShardDriver`] runs a shard on a log.
@@ -39,7 +39,6 @@
 
 mod api;
 mod config;
-mod deprecated;
 mod markers;
 mod record;
 mod shard;
@@ -51,10 +50,6 @@ pub use api::{
     Append, AppendId, Effect, MarkId, Markers, Notice, Producer, Record, Request, Response, Token,
 };
 pub use config::Config;
-#[allow(deprecated)]
-pub use deprecated::driver::{Journal, Keeper, LoadError, Said};
-#[allow(deprecated)]
-pub use deprecated::{LedBy, told_of_marker};
 pub use markers::{PartitionLeader, Routes, marker_outcomes};
 pub use ottla_coordinator::Moment;
 pub use record::ReplayError;

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::NO_PRODUCER_EPOCH;
 use ottla_protocol::coordinator_records::transaction_log_key::TransactionLogKey;
 use ottla_protocol::coordinator_records::transaction_log_value::{PartitionsSchema, TransactionLogValue};
 use ottla_protocol::wire::{DecodeError, Message, Reader};
-use ottla_records::ids::NO_PRODUCER_EPOCH;
 
 use crate::api::Record;
 use crate::state::State;

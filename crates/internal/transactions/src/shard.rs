@@ -13,11 +13,12 @@ mod write;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_base::ids::{ProducerEpoch, ProducerId};
+use ottla_base::mutant;
+use ottla_coordinator::Moment;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::{ProducerEpoch, ProducerId};
-use ottla_records::{Moment, mutant};
 
-use crate::api::{AppendId, Effect, Notice, Request, Response, Token};
+use crate::api::{AppendId, Notice, Request, Response, Token};
 use crate::config::Config;
 use crate::record::{Parsed, ReplayError, parse};
 use crate::state::State;
@@ -55,7 +56,7 @@ struct TxnEntry {
 /// and `TransactionStateManager`).
 ///
 /// Replay the log, call [`Shard::loaded`], then pass in requests and timer ticks. After every call, drain
-/// [`Shard::poll_effect`] and report the outcome of each append and each set of markers. No method blocks or
+/// [`next_effect`](ottla_coordinator::CoordinatorShard::next_effect) and report the outcome of each append and each set of markers. No method blocks or
 /// does I/O.
 #[derive(Debug)]
 pub struct Shard {
@@ -73,11 +74,6 @@ impl Shard {
             context: ShardContext::new(config, coordinator_epoch),
             phase: Phase::Loading,
         }
-    }
-
-    /// Returns the next effect, or `None` if there is none at the moment.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
-        self.context.effects.pop_front()
     }
 
     /// Returns when [`Shard::tick`] must next be called, on the monotonic clock. A past deadline means
@@ -154,7 +150,7 @@ impl Shard {
         self.context.schedule_expiration_check();
     }
 
-    /// Handles a request. Exactly one [`Effect::Reply`] with its `token` follows, immediately or when its
+    /// Handles a request. Exactly one [`Reply`](ottla_coordinator::Effect::Reply) with its `token` follows, immediately or when its
     /// record is committed.
     pub fn handle(&mut self, now: Moment, token: Token, request: Request) {
         self.context.now = now;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, TimestampMs};
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, TimestampMs};
-use ottla_records::mutant;
 
 use crate::state::State;
 

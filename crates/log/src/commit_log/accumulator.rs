@@ -2,9 +2,9 @@
 
 use std::task::Waker;
 
+use ottla_base::ids::Offset;
 use ottla_records::builder::{BatchBuilder, NewRecord};
 use ottla_records::compress::Compressor;
-use ottla_records::ids::Offset;
 use ottla_records::{Compression, HEADER_SIZE};
 use parking_lot::Condvar;
 

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::task::Poll;
 
+use ottla_base::ids::Offset;
 use ottla_platform::coarse_time_ms;
 use ottla_records::Header;
 use ottla_records::builder::NewRecord;
-use ottla_records::ids::Offset;
 use parking_lot::Mutex;
 
 use super::jobs::Threads;

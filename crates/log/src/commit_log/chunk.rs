@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_base::ids::Offset;
 use ottla_records::batch::BatchHeader;
-use ottla_records::ids::Offset;
 
 use super::CommitLogError;
 use super::shared::Shared;

@@ -24,7 +24,7 @@ pub(super) fn prepare(path: &Path) -> Result<(), CommitLogError> {
         Some(name) if !entries.iter().any(|entry| is_log(path, entry)) => format!("'{name}' and no log"),
         _ => return Ok(()),
     };
-    Err(CommitLogError::NotItsOwn { path: path.to_owned(), what })
+    Err(CommitLogError::ForeignDirectory { path: path.to_owned(), what })
 }
 
 /// Whether `entry` is a log created by `CommitLog`, or another partition directory with a segment. The name
@@ -46,8 +46,9 @@ pub(super) fn partition_in(dir: &LogDir) -> Result<Option<PartitionDir>, CommitL
     logs.retain(|partition| partition.kind == DirKind::Current);
     match logs.len() {
         0 | 1 => Ok(logs.pop()),
-        count => {
-            Err(CommitLogError::NotItsOwn { path: dir.path().to_owned(), what: format!("{count} logs") })
-        }
+        count => Err(CommitLogError::ForeignDirectory {
+            path: dir.path().to_owned(),
+            what: format!("{count} logs"),
+        }),
     }
 }

@@ -16,8 +16,7 @@ pub enum CommitLogError {
     Directory(#[from] DirError),
     /// The directory contains unrelated files, a Kafka node's data, or several logs.
     #[error("{} holds {what}; give the log a directory of its own", path.display())]
-    #[doc(alias = "ForeignDirectory")]
-    NotItsOwn {
+    ForeignDirectory {
         /// The directory.
         path: PathBuf,
         /// A description of the unexpected contents.
@@ -25,8 +24,7 @@ pub enum CommitLogError {
     },
     /// The configured compression codec is not compiled in.
     #[error("this program was built without {codec}; turn on the feature of that name of ottla-log")]
-    #[doc(alias = "CodecDisabled")]
-    CodecLeftOut {
+    CodecDisabled {
         /// The codec.
         codec: Compression,
     },

@@ -1,7 +1,7 @@
 //! Operations that must work on a full disk: reads, and deletions that free space.
 
+use ottla_base::ids::Offset;
 use ottla_records::Batch;
-use ottla_records::ids::Offset;
 
 use super::CommitLogError;
 use super::accumulator::ClosedBatch;

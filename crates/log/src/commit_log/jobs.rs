@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Poll, Waker};
 use std::thread::Builder;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 use parking_lot::Mutex;
 
 use super::{CommitLog, CommitLogError};

@@ -23,10 +23,10 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_base::ids::{Offset, TimestampMs};
 use ottla_platform::coarse_time_ms;
 use ottla_records::Decompressor;
 use ottla_records::builder::NewRecord;
-use ottla_records::ids::{Offset, TimestampMs};
 
 use crate::dir::CheckpointKind;
 use crate::error::Error;

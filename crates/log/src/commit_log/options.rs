@@ -89,7 +89,7 @@ impl CommitLogOptions {
     /// in, on an I/O error, and on corruption that recovery cannot repair.
     pub fn open(&self, path: impl AsRef<Path>) -> Result<CommitLog, CommitLogError> {
         if !self.compression.is_built_in() {
-            return Err(CommitLogError::CodecLeftOut { codec: self.compression });
+            return Err(CommitLogError::CodecDisabled { codec: self.compression });
         }
         let path = path.as_ref();
         prepare(path)?;

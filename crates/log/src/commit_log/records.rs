@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_records::ids::{Offset, TimestampMs};
+use ottla_base::ids::{Offset, TimestampMs};
 use ottla_records::{Batch, Compression, Decompressor, HEADER_SIZE, Record, RecordCursor};
 
 use super::CommitLogError;

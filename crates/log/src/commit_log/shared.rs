@@ -7,8 +7,8 @@ use std::sync::{Arc, LazyLock};
 use std::thread::{Builder, JoinHandle, available_parallelism, panicking};
 use std::time::Duration;
 
+use ottla_base::ids::Offset;
 use ottla_records::builder::NewRecord;
-use ottla_records::ids::Offset;
 use ottla_records::{Compression, HEADER_SIZE};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 

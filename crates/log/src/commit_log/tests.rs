@@ -6,7 +6,7 @@ mod full;
 
 use std::time::Duration;
 
-use ottla_records::random::Random;
+use ottla_base::random::Random;
 use ottla_records::{Compression, Header, NewRecord};
 use tempfile::tempdir;
 
@@ -174,7 +174,7 @@ fn directory_with_other_files_is_rejected_unchanged() {
         std::fs::create_dir_all(temp_dir.path().join(directory)).unwrap();
         std::fs::write(temp_dir.path().join(file), "mine").unwrap();
         let error = buffered().open(temp_dir.path()).unwrap_err();
-        assert!(matches!(error, CommitLogError::NotItsOwn { .. }), "{error}");
+        assert!(matches!(error, CommitLogError::ForeignDirectory { .. }), "{error}");
         assert_eq!(std::fs::read_dir(temp_dir.path()).unwrap().count(), 1);
     }
     let volume = tempdir().unwrap();

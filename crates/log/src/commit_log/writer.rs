@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_base::ids::Offset;
 use ottla_platform::coarse_time_ms;
 use ottla_records::compress::Compressor;
-use ottla_records::ids::Offset;
 use ottla_records::validate::Accepted;
 use ottla_records::{Batch, TimestampType};
 use smallvec::SmallVec;

@@ -14,8 +14,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_base::ids::Offset;
 use ottla_records::crc::crc32c;
-use ottla_records::ids::Offset;
 
 use crate::error::Error;
 use crate::fs::{Disk, read_file, replace_file};

@@ -18,8 +18,8 @@
 use std::cmp::Ordering;
 use std::path::Path;
 
+use ottla_base::ids::Offset;
 use ottla_records::crc::crc32c;
-use ottla_records::ids::Offset;
 use uuid::Uuid;
 
 use super::shutdown;
@@ -58,7 +58,7 @@ pub(crate) struct ClosedSegment {
 }
 
 /// The log summaries saved at the last clean shutdown. Pass them to
-/// [`Log::open_closed`](crate::Log::open_closed).
+/// [`Log::open_repairable`](crate::Log::open_repairable) or [`Log::open_tiered`](crate::Log::open_tiered).
 #[derive(Debug)]
 pub struct ClosedLogs {
     bytes: Vec<u8>,

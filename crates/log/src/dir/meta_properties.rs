@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 use uuid::Uuid;
 
 use crate::fs::{Disk, read_file, replace_file};

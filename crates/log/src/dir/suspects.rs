@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::{DirKind, LogDir, PartitionDir};
 use crate::error::Error;

@@ -11,7 +11,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_records::random::Random;
+use ottla_base::random::Random;
 use parking_lot::Mutex;
 
 use super::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stat};

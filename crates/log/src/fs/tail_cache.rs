@@ -226,7 +226,7 @@ impl DiskFile for TailCachedFile {
 
 #[cfg(test)]
 mod tests {
-    use ottla_records::random::Random;
+    use ottla_base::random::Random;
 
     use super::*;
     use crate::fs::{Fault, SimDisk};

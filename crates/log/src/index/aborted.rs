@@ -5,9 +5,9 @@
 //! The format has no checksum, and no few batches can confirm an entry. So a checksum of each page stays in memory, and every
 //! read compares it. Their sum is the index's [seal](crate::log), which covers the time when the log is closed.
 
+use ottla_base::ids::{Offset, ProducerId};
+use ottla_base::mutant;
 use ottla_records::crc::crc32c;
-use ottla_records::ids::{Offset, ProducerId};
-use ottla_records::mutant;
 
 use super::{FileKind, SegmentFiles};
 use crate::error::Error;

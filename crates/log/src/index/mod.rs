@@ -12,7 +12,7 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use crate::dir::LogDir;
 use crate::error::Error;

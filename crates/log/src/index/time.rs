@@ -2,7 +2,7 @@
 //! of the batch that has it minus the segment's base i32. Written along with the offset index where the timestamp
 //! has grown, and when a segment is rolled or closed.
 
-use ottla_records::ids::TimestampMs;
+use ottla_base::ids::TimestampMs;
 
 use super::{Entry, FileKind};
 

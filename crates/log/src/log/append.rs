@@ -5,7 +5,7 @@
 
 use std::io::IoSlice;
 
-use ottla_records::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
+use ottla_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 use ottla_records::validate::Accepted;
 use ottla_records::{Entry, EntryError, HEADER_SIZE};
 use smallvec::SmallVec;

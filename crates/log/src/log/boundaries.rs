@@ -9,7 +9,7 @@
 //! segments that another program has changed since. A gap without a boundary file was written by such a program and cannot be
 //! checked locally: see [`Log::unverified_gap`].
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::Log;
 use crate::error::Error;

@@ -1,6 +1,6 @@
 //! Flushing and closing.
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 use smallvec::SmallVec;
 
 use super::{Log, OpenOptions};

@@ -4,8 +4,8 @@
 
 use std::path::PathBuf;
 
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 
 use super::Log;
 use super::open::OpenOptions;

@@ -1,6 +1,6 @@
 //! Identifies a log from its small files, without opening or changing it.
 
-use ottla_records::ids::LeaderEpoch;
+use ottla_base::ids::LeaderEpoch;
 use uuid::Uuid;
 
 use super::partition_metadata;

@@ -1,9 +1,9 @@
 //! What a log needs in order to hold another cluster's batches: keeping records that may still be truncated as they are, and
 //! forgetting the copied producers.
 
+use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::import::EPOCH_JUMP;
-use ottla_records::ids::{LeaderEpoch, Offset};
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 use super::{Log, LogPrefix};
 use crate::error::Error;

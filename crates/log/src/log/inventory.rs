@@ -10,8 +10,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 
 use super::Log;
 use crate::error::Error;

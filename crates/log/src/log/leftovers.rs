@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::boundaries::Boundary;
 use super::inventory::Listing;

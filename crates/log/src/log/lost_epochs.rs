@@ -1,6 +1,6 @@
 //! Rebuilds a lost or damaged `leader-epoch-checkpoint` from the batch headers.
 
-use ottla_records::ids::{LeaderEpoch, Offset};
+use ottla_base::ids::{LeaderEpoch, Offset};
 
 use super::Log;
 use crate::error::Error;

@@ -29,7 +29,7 @@ mod truncate;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_records::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
+use ottla_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
 use uuid::Uuid;
 
 pub use append::{Appended, LeaderAppend, Replicated};

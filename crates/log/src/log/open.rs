@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 use uuid::Uuid;
 
 use super::identity::unless_corrupt;
@@ -94,8 +94,7 @@ pub enum Repair {
         reason: &'static str,
     },
     /// A segment was truncated at its first invalid batch.
-    #[doc(alias = "Truncated")]
-    CutOff {
+    Truncated {
         /// The log file.
         file: PathBuf,
         /// The new length of the file.
@@ -124,8 +123,7 @@ pub enum Repair {
     },
     /// The log end offset was below the log start offset, probably because files were deleted externally. The
     /// log restarts empty at the log start offset.
-    #[doc(alias = "RestartedAtLogStart")]
-    StartedAnew {
+    RestartedAtLogStart {
         /// The log start.
         log_start: Offset,
         /// The previous log end offset.
@@ -166,7 +164,7 @@ impl fmt::Display for Repair {
             Repair::RebuiltIndexes { file, reason } => {
                 write!(f, "rebuilt the indexes of {}: {reason}", file.display())
             }
-            Repair::CutOff { file, position, bytes, reason } => {
+            Repair::Truncated { file, position, bytes, reason } => {
                 write!(f, "truncated {bytes} bytes from {} at position {position}: {reason}", file.display())
             }
             Repair::RemovedSegment { file } => {
@@ -191,7 +189,7 @@ impl fmt::Display for Repair {
             Repair::LostTopicId { file } => {
                 write!(f, "{} is missing or incomplete; the topic id will be written again", file.display())
             }
-            Repair::StartedAnew { log_start, log_end } => write!(
+            Repair::RestartedAtLogStart { log_start, log_end } => write!(
                 f,
                 "deleted all segments because the log end offset {log_end} is smaller than the log start offset {log_start}; files may have been deleted from the file system"
             ),
@@ -276,7 +274,7 @@ impl Log {
         closed: Option<&ClosedLogs>,
         kind: Kind,
     ) -> Result<(Log, LoadReport), Error> {
-        let known = closed.map(|closed| Log::open_closed_as(dir, partition, options, closed, kind));
+        let known = closed.map(|closed| Log::open_closed(dir, partition, options, closed, kind));
         match known.transpose()?.flatten() {
             Some(log) => Ok((log, LoadReport::default())),
             None => Log::open_as(dir, partition, options, kind),
@@ -416,20 +414,9 @@ impl Log {
         Ok((log, report))
     }
 
-    /// Opens a log from its summary in `closed`, without listing its directory.
-    ///
-    /// Returns `None` if the shutdown was unclean, there is no summary, or the directory has changed since.
-    /// Fall back to [`Log::open`] then.
-    pub fn open_closed(
-        dir: &LogDir,
-        partition: &PartitionDir,
-        options: &OpenOptions,
-        closed: &ClosedLogs,
-    ) -> Result<Option<Log>, Error> {
-        Log::open_closed_as(dir, partition, options, closed, Kind::Local)
-    }
-
-    fn open_closed_as(
+    /// Opens a log from its summary in `closed`, without listing its directory. Returns `None` if the shutdown was unclean,
+    /// there is no summary, or the directory has changed since.
+    pub(super) fn open_closed(
         dir: &LogDir,
         partition: &PartitionDir,
         options: &OpenOptions,
@@ -636,7 +623,7 @@ impl Log {
         options: &OpenOptions,
         report: &mut LoadReport,
     ) -> Result<(), Error> {
-        report.repairs.push(Repair::StartedAnew { log_start: self.start, log_end: end });
+        report.repairs.push(Repair::RestartedAtLogStart { log_start: self.start, log_end: end });
         let to_delete = std::mem::take(&mut self.segments);
         self.delete_segments(to_delete, RemovalReason::BelowLogStart, options.now_ms)?;
         self.remove_snapshots(|_| true)?;

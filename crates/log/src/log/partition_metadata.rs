@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 use uuid::Uuid;
 
 use super::Log;

@@ -1,6 +1,6 @@
 //! Reading by offset.
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::Log;
 use crate::error::Error;

@@ -1,8 +1,9 @@
 //! Crash recovery: verifies batches and rebuilds indexes, leader epochs and producer state (Kafka:
 //! `LogLoader.recoverLog`).
 
-use ottla_records::ids::Offset;
-use ottla_records::{gaps, mutant};
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
+use ottla_records::gaps;
 
 use super::Log;
 use super::damage::{InvalidBatch, has_blank_sector};
@@ -92,7 +93,7 @@ impl Log {
                 self.begin_rebuild(at)?;
             }
             at += 1;
-            if report.repairs[cuts..].iter().any(|repair| matches!(repair, Repair::CutOff { .. })) {
+            if report.repairs[cuts..].iter().any(|repair| matches!(repair, Repair::Truncated { .. })) {
                 self.remove_segments_from(at, options.now_ms, report)?;
             }
         }
@@ -351,7 +352,7 @@ impl Log {
             self.dir.report_removal(&file, Some(position.into()), RemovalReason::TornTail);
             files.truncate_log(position.into())?;
             let bytes = end - u64::from(position);
-            report.repairs.push(Repair::CutOff { file, position: position.into(), bytes, reason });
+            report.repairs.push(Repair::Truncated { file, position: position.into(), bytes, reason });
         }
         match self.segments[at].finish(files) {
             // On a full disk the index entries stay in memory. The log can still be read, and its segments

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_records::Entry;
-use ottla_records::ids::{LeaderEpoch, Offset};
 
 use super::Log;
 use super::import::is_jump;

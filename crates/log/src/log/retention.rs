@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 
 use super::Log;
 use crate::dir::RemovalReason;

@@ -1,6 +1,6 @@
 //! Rolling segments and writing producer snapshots.
 
-use ottla_records::ids::{Offset, TimestampMs};
+use ottla_base::ids::{Offset, TimestampMs};
 
 use super::Log;
 use crate::dir::RemovalReason;

@@ -12,7 +12,7 @@
 //!
 //! As with [boundary files](super::boundaries), the suffix makes other programs delete a seal when they load the log.
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::Log;
 use crate::error::Error;

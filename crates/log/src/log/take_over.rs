@@ -1,6 +1,6 @@
 //! Gives a future replica the state that copying the current log's records does not carry.
 
-use ottla_records::ids::{Offset, ProducerId};
+use ottla_base::ids::{Offset, ProducerId};
 
 use super::{Log, LogPrefix};
 use crate::error::Error;

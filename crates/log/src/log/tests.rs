@@ -22,8 +22,8 @@ mod verify;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_base::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use ottla_records::builder::{BatchBuilder, NewRecord};
-use ottla_records::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use ottla_records::validate::Accepted;
 use ottla_records::{Batch, BatchIter, Compression, Decompressor, TimestampType};
 

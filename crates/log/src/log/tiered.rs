@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
-use ottla_records::{Entry, mutant};
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
+use ottla_base::mutant;
+use ottla_records::Entry;
 
 use super::identity::unless_corrupt;
 use super::seals::Seal;

@@ -1,7 +1,7 @@
 //! Offset lookup by timestamp, for `ListOffsets`.
 
+use ottla_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 use ottla_records::Decompressor;
-use ottla_records::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 
 use super::Log;
 use crate::error::Error;

@@ -1,7 +1,7 @@
 //! Log truncation (Kafka: `UnifiedLog.truncateTo`, `truncateFullyAndStartAt`).
 
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 
 use super::Log;
 use crate::dir::RemovalReason;

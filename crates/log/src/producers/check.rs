@@ -3,8 +3,8 @@
 //!
 //! Validation changes no state. It returns an [`Update`], which is applied once the batches are written.
 
-use ottla_records::ids::{NO_PRODUCER_EPOCH, Offset, ProducerId, Sequence, TimestampMs};
-use ottla_records::mutant;
+use ottla_base::ids::{NO_PRODUCER_EPOCH, Offset, ProducerId, Sequence, TimestampMs};
+use ottla_base::mutant;
 use ottla_records::{Batch, ControlRecord};
 use smallvec::SmallVec;
 

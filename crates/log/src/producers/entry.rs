@@ -1,7 +1,7 @@
 //! The state of one producer: its epoch, last five batches and open transaction (Kafka:
 //! `ProducerStateEntry`).
 
-use ottla_records::ids::{
+use ottla_base::ids::{
     NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, Offset, ProducerEpoch, Sequence, TimestampMs, sub_sequence,
 };
 

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use ottla_records::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
-use ottla_records::mutant;
+use ottla_base::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs};
+use ottla_base::mutant;
 
 pub(crate) use check::{Checked, CompletedTxn, Incoming, Update};
 pub use check::{Origin, Transaction};

@@ -9,8 +9,8 @@
 //! batch. Without them it would respond with OUT_OF_ORDER_SEQUENCE_NUMBER, and the client would bump its epoch and
 //! write the records a second time.
 
+use ottla_base::ids::{NO_SEQUENCE, ProducerId};
 use ottla_records::crc::crc32c;
-use ottla_records::ids::{NO_SEQUENCE, ProducerId};
 
 use super::entry::{AppendedBatch, ProducerEntry};
 

@@ -4,7 +4,7 @@
 //! Each verification has its own guard, so a response that arrives after a marker has ended the transaction
 //! cannot admit records into the next one.
 
-use ottla_records::ids::{ProducerEpoch, ProducerId, Sequence, TimestampMs};
+use ottla_base::ids::{ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
 /// Identifies one verification (Kafka: `VerificationGuard`). Pass it with the append in
 /// [`Transaction::guard`](crate::Transaction::guard).

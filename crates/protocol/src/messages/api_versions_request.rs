@@ -10,12 +10,27 @@ use crate::wire::{
     DecodeError, Element, EncodeError, List, Listed, Message, Reader, Records, Request, Skip, View, Writer,
 };
 
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ApiVersionsRequest {
     /// `ClientSoftwareName`: versions 3+.
     pub client_software_name: String,
     /// `ClientSoftwareVersion`: versions 3+.
     pub client_software_version: String,
+    /// `ClusterId`: versions 5+.
+    pub cluster_id: Option<String>,
+    /// `NodeId`: versions 5+.
+    pub node_id: i32,
+}
+
+impl Default for ApiVersionsRequest {
+    fn default() -> Self {
+        ApiVersionsRequest {
+            client_software_name: String::new(),
+            client_software_version: String::new(),
+            cluster_id: None,
+            node_id: -1,
+        }
+    }
 }
 
 impl ApiVersionsRequest {
@@ -28,10 +43,10 @@ impl ApiVersionsRequest {
             w.str(&self.client_software_version)?;
         }
         if v >= 5 {
-            w.nullable_str(None)?;
+            w.nullable_str(self.cluster_id.as_deref())?;
         }
         if v >= 5 {
-            w.i32(-1);
+            w.i32(self.node_id);
         }
         if w.flexible() {
             w.uvarint(0);
@@ -48,7 +63,7 @@ impl ApiVersionsRequest {
         let cluster_id = if v >= 5 { r.nullable_string()? } else { None };
         let node_id = if v >= 5 { r.i32()? } else { -1 };
         r.skip_tags()?;
-        Ok(ApiVersionsRequest { client_software_name, client_software_version })
+        Ok(ApiVersionsRequest { client_software_name, client_software_version, cluster_id, node_id })
     }
 }
 

@@ -25,11 +25,11 @@ pub struct StreamsGroupHeartbeatResponse {
     /// `HeartbeatIntervalMs`.
     pub heartbeat_interval_ms: i32,
     /// `AcceptableRecoveryLagLegacy`: versions 0.
-    pub acceptable_recovery_lag: i32,
+    pub acceptable_recovery_lag_legacy: i32,
     /// `TaskOffsetIntervalMs`.
     pub task_offset_interval_ms: i32,
     /// `AcceptableRecoveryLag`: versions 1+.
-    pub acceptable_recovery_lag_offsets: i64,
+    pub acceptable_recovery_lag: i64,
     /// `Status`.
     pub status: Option<Vec<Status>>,
     /// `ActiveTasks`.
@@ -55,9 +55,9 @@ impl Default for StreamsGroupHeartbeatResponse {
             member_id: String::new(),
             member_epoch: 0,
             heartbeat_interval_ms: 0,
-            acceptable_recovery_lag: 0,
+            acceptable_recovery_lag_legacy: 0,
             task_offset_interval_ms: 0,
-            acceptable_recovery_lag_offsets: -1,
+            acceptable_recovery_lag: -1,
             status: Some(Vec::new()),
             active_tasks: None,
             standby_tasks: None,
@@ -79,15 +79,15 @@ impl StreamsGroupHeartbeatResponse {
         w.i32(self.member_epoch);
         w.i32(self.heartbeat_interval_ms);
         if v <= 0 {
-            w.i32(self.acceptable_recovery_lag);
+            w.i32(self.acceptable_recovery_lag_legacy);
         } else {
-            if !(self.acceptable_recovery_lag == 0) {
+            if !(self.acceptable_recovery_lag_legacy == 0) {
                 return Err(w.absent("StreamsGroupHeartbeatResponse.AcceptableRecoveryLagLegacy"));
             }
         }
         w.i32(self.task_offset_interval_ms);
         if v >= 1 {
-            w.i64(self.acceptable_recovery_lag_offsets);
+            w.i64(self.acceptable_recovery_lag);
         }
         w.length(self.status.as_ref().map(Vec::len))?;
         for e in self.status.iter().flatten() {
@@ -131,9 +131,9 @@ impl StreamsGroupHeartbeatResponse {
         let member_id = r.string("StreamsGroupHeartbeatResponse.MemberId")?;
         let member_epoch = r.i32()?;
         let heartbeat_interval_ms = r.i32()?;
-        let acceptable_recovery_lag = if v <= 0 { r.i32()? } else { 0 };
+        let acceptable_recovery_lag_legacy = if v <= 0 { r.i32()? } else { 0 };
         let task_offset_interval_ms = r.i32()?;
-        let acceptable_recovery_lag_offsets = if v >= 1 { r.i64()? } else { -1 };
+        let acceptable_recovery_lag = if v >= 1 { r.i64()? } else { -1 };
         let status = r.nullable_vec()?;
         let active_tasks = r.nullable_vec()?;
         let standby_tasks = r.nullable_vec()?;
@@ -149,9 +149,9 @@ impl StreamsGroupHeartbeatResponse {
             member_id,
             member_epoch,
             heartbeat_interval_ms,
-            acceptable_recovery_lag,
+            acceptable_recovery_lag_legacy,
             task_offset_interval_ms,
-            acceptable_recovery_lag_offsets,
+            acceptable_recovery_lag,
             status,
             active_tasks,
             standby_tasks,

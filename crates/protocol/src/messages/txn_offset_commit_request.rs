@@ -21,7 +21,7 @@ pub struct TxnOffsetCommitRequest {
     /// `ProducerEpoch`.
     pub producer_epoch: i16,
     /// `GenerationIdOrMemberEpoch`: versions 3+.
-    pub generation_id: i32,
+    pub generation_id_or_member_epoch: i32,
     /// `MemberId`: versions 3+.
     pub member_id: String,
     /// `GroupInstanceId`: versions 3+.
@@ -37,7 +37,7 @@ impl Default for TxnOffsetCommitRequest {
             group_id: String::new(),
             producer_id: 0,
             producer_epoch: 0,
-            generation_id: -1,
+            generation_id_or_member_epoch: -1,
             member_id: String::new(),
             group_instance_id: None,
             topics: Vec::new(),
@@ -53,9 +53,9 @@ impl TxnOffsetCommitRequest {
         w.i64(self.producer_id);
         w.i16(self.producer_epoch);
         if v >= 3 {
-            w.i32(self.generation_id);
+            w.i32(self.generation_id_or_member_epoch);
         } else {
-            if !(self.generation_id == -1) {
+            if !(self.generation_id_or_member_epoch == -1) {
                 return Err(w.absent("TxnOffsetCommitRequest.GenerationIdOrMemberEpoch"));
             }
         }
@@ -89,7 +89,7 @@ impl TxnOffsetCommitRequest {
         let group_id = r.string("TxnOffsetCommitRequest.GroupId")?;
         let producer_id = r.i64()?;
         let producer_epoch = r.i16()?;
-        let generation_id = if v >= 3 { r.i32()? } else { -1 };
+        let generation_id_or_member_epoch = if v >= 3 { r.i32()? } else { -1 };
         let member_id = if v >= 3 { r.string("TxnOffsetCommitRequest.MemberId")? } else { String::new() };
         let group_instance_id = if v >= 3 { r.nullable_string()? } else { None };
         let topics = r.vec("TxnOffsetCommitRequest.Topics")?;
@@ -99,7 +99,7 @@ impl TxnOffsetCommitRequest {
             group_id,
             producer_id,
             producer_epoch,
-            generation_id,
+            generation_id_or_member_epoch,
             member_id,
             group_instance_id,
             topics,
@@ -247,7 +247,7 @@ pub struct TxnOffsetCommitRequestView<'a> {
     /// `ProducerEpoch`.
     pub producer_epoch: i16,
     /// `GenerationIdOrMemberEpoch`: versions 3+.
-    pub generation_id: i32,
+    pub generation_id_or_member_epoch: i32,
     /// `MemberId`: versions 3+.
     pub member_id: &'a str,
     /// `GroupInstanceId`: versions 3+.
@@ -264,7 +264,7 @@ impl<'a> TxnOffsetCommitRequestView<'a> {
         let group_id = r.str("TxnOffsetCommitRequest.GroupId")?;
         let producer_id = r.i64()?;
         let producer_epoch = r.i16()?;
-        let generation_id = if v >= 3 { r.i32()? } else { -1 };
+        let generation_id_or_member_epoch = if v >= 3 { r.i32()? } else { -1 };
         let member_id = if v >= 3 { r.str("TxnOffsetCommitRequest.MemberId")? } else { "" };
         let group_instance_id = if v >= 3 { r.nullable_str()? } else { None };
         let topics = List::read(r, "TxnOffsetCommitRequest.Topics")?;
@@ -274,7 +274,7 @@ impl<'a> TxnOffsetCommitRequestView<'a> {
             group_id,
             producer_id,
             producer_epoch,
-            generation_id,
+            generation_id_or_member_epoch,
             member_id,
             group_instance_id,
             topics,

@@ -56,7 +56,7 @@ pub struct FieldSchema {
     pub default: Option<&'static str>,
     /// The name in the schema.
     pub name: &'static str,
-    /// The words for the code generator, such as `ignorable` and `named=NAME`.
+    /// The words for the code generator, such as `ignorable` and `key`.
     pub flags: Vec<&'static str>,
 }
 
@@ -194,7 +194,7 @@ fn parse_field(text: &'static str) -> Option<FieldSchema> {
             field.tag = Some((tag.parse().ok()?, Versions::parse(versions)?));
         } else if let Some(default) = word.strip_prefix("default=") {
             field.default = Some(default);
-        } else if matches!(word, "ignorable" | "key" | "inflexible" | "view") || word.starts_with("named=") {
+        } else if matches!(word, "ignorable" | "key" | "inflexible") {
             field.flags.push(word);
         } else {
             field.versions = Versions::parse(word)?;

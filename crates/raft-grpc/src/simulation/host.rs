@@ -111,7 +111,7 @@ impl Host {
         settings.disk = Arc::new(self.disk.lock().clone());
         settings.leader_timeout = Duration::from_millis(800);
         settings.read_lease = Duration::from_millis(self.plan.lease_ms);
-        settings.patience = Duration::from_millis(1_500);
+        settings.retry_timeout = Duration::from_millis(1_500);
         settings.snapshot_after_bytes = 4_000;
         settings
     }

@@ -88,7 +88,7 @@ impl Cluster {
             Settings::new("tests", id, address, self.directory(id)).members(self.members.clone());
         settings.listener = self.listeners[id as usize - 1].take();
         settings.leader_timeout = self.leader_timeout;
-        settings.patience = TIMEOUT;
+        settings.retry_timeout = TIMEOUT;
         settings
     }
 

@@ -131,11 +131,11 @@ async fn member_of_another_cluster_is_rejected() {
     other.cluster = "others".to_owned();
     cluster.up_with(2, other);
     let mut settings = cluster.settings(1);
-    settings.patience = Duration::from_millis(300);
+    settings.retry_timeout = Duration::from_millis(300);
     cluster.up_with(1, settings);
     eventually("the trouble is told", || {
-        let troubles = cluster.node(1).metrics().troubles;
-        troubles.values().any(|description| description.contains("belongs to cluster 'others'"))
+        let peer_errors = cluster.node(1).metrics().peer_errors;
+        peer_errors.values().any(|description| description.contains("belongs to cluster 'others'"))
     });
     assert_eq!(cluster.node(1).propose("a").await, Err(Error::NoLeader));
     cluster.node(2).propose("b").await.expect("the other cluster goes on");
@@ -181,16 +181,16 @@ async fn a_peer_with_another_protocol_is_reported_and_retried() {
                 }
             }
         });
-        let patience = Duration::from_millis(100);
+        let retry_timeout = Duration::from_millis(100);
         let mut first = cluster.settings(1);
-        first.patience = patience;
+        first.retry_timeout = retry_timeout;
         cluster.up_with(1, first);
         eventually("the trouble is told, and it is tried again", || {
             completed.load(Ordering::Relaxed) > 1
-                && cluster.node(1).metrics().troubles.contains_key(&second.address)
+                && cluster.node(1).metrics().peer_errors.contains_key(&second.address)
         });
         assert_eq!(cluster.node(1).propose("a").await, Err(Error::NoLeader));
-        let client = Client::new([&second.address]).expect("an address").retry_timeout(patience);
+        let client = Client::new([&second.address]).expect("an address").retry_timeout(retry_timeout);
         assert_eq!(client.query("last").await, Err(Error::Unknown));
 
         is_over.store(true, Ordering::Relaxed);

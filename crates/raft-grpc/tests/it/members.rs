@@ -97,7 +97,7 @@ async fn forced_removal_leaves_the_quorum_waiting_for_the_dead_member() {
         let mut cluster = Cluster::new(3).leader_timeout(timeout);
         for id in 1..=3 {
             let mut settings = cluster.settings(id);
-            settings.patience = timeout * 2 / 3;
+            settings.retry_timeout = timeout * 2 / 3;
             cluster.up_with(id, settings);
         }
         with_leader(|| cluster.node(1).propose("a")).await?;

@@ -142,13 +142,14 @@ async fn mtls_requires_a_client_certificate() {
     let addresses = || cluster.members.iter().map(|(_, address)| address);
     let known = Client::with_tls(addresses(), &authority.tls()).expect("certificates").retry_timeout(TIMEOUT);
     assert_eq!(known.query("last").await.expect("a response"), "a");
-    let patience = Duration::from_millis(200);
-    let outsider =
-        Client::with_tls(addresses(), &Authority::new().tls()).expect("certificates").retry_timeout(patience);
+    let retry_timeout = Duration::from_millis(200);
+    let outsider = Client::with_tls(addresses(), &Authority::new().tls())
+        .expect("certificates")
+        .retry_timeout(retry_timeout);
     assert!(outsider.query("last").await.is_err());
-    let plain = Client::new(addresses()).expect("addresses").retry_timeout(patience);
+    let plain = Client::new(addresses()).expect("addresses").retry_timeout(retry_timeout);
     assert!(plain.query("last").await.is_err());
-    eventually("no trouble among members", || cluster.node(1).metrics().troubles.is_empty());
+    eventually("no trouble among members", || cluster.node(1).metrics().peer_errors.is_empty());
 
     let nonsense = Tls { key: b"no key".to_vec(), ..authority.tls() };
     let settings = Cluster::new(1).settings(1).tls(nonsense);

@@ -1,7 +1,7 @@
 //! The 61-byte batch header, and the 17-byte frame that all formats share.
 
 use crate::attributes::{Attributes, Compression, TimestampType};
-use crate::ids::{
+use ottla_base::ids::{
     LeaderEpoch, NO_PRODUCER_ID, NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, Sequence, TimestampMs,
     add_sequence,
 };

@@ -26,7 +26,7 @@ pub use walk::{BatchIter, BatchIterError};
 
 use crate::attributes::TimestampType;
 use crate::crc;
-use crate::ids::{LeaderEpoch, Offset, TimestampMs};
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
 
 /// A borrowed view of one complete batch (Kafka: `DefaultRecordBatch`). It dereferences to its
 /// [`BatchHeader`].

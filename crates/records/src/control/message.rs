@@ -3,8 +3,8 @@
 use uuid::Uuid;
 
 use super::ControlError;
-use crate::ids::TimestampMs;
 use crate::varint;
+use ottla_base::ids::TimestampMs;
 
 /// `LeaderChangeMessage`: first record of every raft epoch. Kafka 4.3 writes version 0, without directory ids.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -119,13 +119,13 @@ pub(super) struct Reader<'a> {
 
 impl Reader<'_> {
     pub(super) fn take(&mut self, count: usize) -> Result<&[u8], ControlError> {
-        let bytes = self.bytes[self.at..].get(..count).ok_or(ControlError::CutOff)?;
+        let bytes = self.bytes[self.at..].get(..count).ok_or(ControlError::Truncated)?;
         self.at += count;
         Ok(bytes)
     }
 
     pub(super) fn fixed<const N: usize>(&mut self) -> Result<[u8; N], ControlError> {
-        let bytes = self.bytes[self.at..].first_chunk::<N>().ok_or(ControlError::CutOff)?;
+        let bytes = self.bytes[self.at..].first_chunk::<N>().ok_or(ControlError::Truncated)?;
         self.at += N;
         Ok(*bytes)
     }
@@ -143,16 +143,16 @@ impl Reader<'_> {
     }
 
     pub(super) fn uvarint(&mut self) -> Result<usize, ControlError> {
-        let value = varint::read_u32(self.bytes, &mut self.at).map_err(|_| ControlError::CutOff)?;
+        let value = varint::read_u32(self.bytes, &mut self.at).map_err(|_| ControlError::Truncated)?;
         Ok(value as usize)
     }
 
     /// Reads a non-null length or count, and checks that this many elements of `smallest` bytes fit in the
     /// remaining input.
     pub(super) fn count(&mut self, smallest: usize) -> Result<usize, ControlError> {
-        let count = self.uvarint()?.checked_sub(1).ok_or(ControlError::CutOff)?;
+        let count = self.uvarint()?.checked_sub(1).ok_or(ControlError::Truncated)?;
         if count.saturating_mul(smallest) > self.bytes.len() - self.at {
-            return Err(ControlError::CutOff);
+            return Err(ControlError::Truncated);
         }
         Ok(count)
     }

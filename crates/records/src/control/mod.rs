@@ -13,8 +13,8 @@ pub use message::{
 use message::{Reader, write_count};
 
 use crate::builder::{BatchBuilder, NewRecord};
-use crate::ids::{LeaderEpoch, NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, TimestampMs};
 use crate::record::Record;
+use ottla_base::ids::{LeaderEpoch, NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, TimestampMs};
 
 /// The type of a control record, stored in its key (Kafka: `ControlRecordType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -81,7 +81,7 @@ impl ControlType {
                     _ => Ok(ControlType::from_id(i16::from_be_bytes([*high, *low]))),
                 }
             }
-            _ => Err(ControlError::CutOff),
+            _ => Err(ControlError::Truncated),
         }
     }
 }
@@ -94,7 +94,7 @@ pub enum ControlError {
     Missing,
     /// Key or value ends too early, or a length in it is negative or too large.
     #[error("control record is truncated or malformed")]
-    CutOff,
+    Truncated,
     /// A negative version.
     #[error("invalid version {version} in control record")]
     BadVersion {

@@ -2,8 +2,8 @@
 
 use super::{Record, RecordError, RecordFault, read_record};
 use crate::batch::BatchHeader;
-use crate::ids::{NO_SEQUENCE, Offset, Sequence, TimestampMs, add_sequence};
 use crate::{Batch, Compression, TimestampType};
+use ottla_base::ids::{NO_SEQUENCE, Offset, Sequence, TimestampMs, add_sequence};
 
 /// An iterator over the records of one batch. It ends after the batch's record count or the first invalid
 /// record.

@@ -17,8 +17,8 @@ mod iter;
 mod skim;
 mod stream;
 
-use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::varint;
+use ottla_base::ids::{Offset, Sequence, TimestampMs};
 
 pub use iter::{RecordCursor, RecordIter};
 pub(crate) use skim::{Skimmed, skim_record};

@@ -5,9 +5,9 @@ use std::io::{self, BufRead, BufReader, Read, Take};
 use super::skim::Skimmed;
 use super::{Headers, Record, RecordError, RecordFault, skim_record};
 use crate::compress::{DecompressError, streaming};
-use crate::ids::{NO_SEQUENCE, add_sequence};
 use crate::validate::{MAX_COMPACTED_BYTES, MAX_COMPACTED_KEY_BYTES};
 use crate::{Batch, BatchHeader, Compression, TimestampType, varint};
+use ottla_base::ids::{NO_SEQUENCE, add_sequence};
 
 /// The buffer size. A longer record is skipped in pieces.
 const PIECE_BYTES: usize = 256 << 10;

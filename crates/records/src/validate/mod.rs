@@ -19,9 +19,9 @@ pub use rejected::{LISTED_MAX, RecordReason, Rejected, RejectedRecord, Rejection
 
 use crate::batch::{Batch, BatchError, BatchHeader, LeaderFields, MAGIC, MAGIC_AT, peek};
 use crate::compress::{DecompressError, Decompressor};
-use crate::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
 use crate::record::{RecordError, RecordFault, RecordStream, Skimmed, StreamError, skim_record};
 use crate::{Compression, TimestampType};
+use ottla_base::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
 
 /// The largest decompressed size of a batch that can be compacted, so a compacted topic rejects larger ones. It exceeds anything
 /// that a batch of the default size can expand to with gzip, LZ4 or Snappy.
@@ -341,12 +341,6 @@ fn list_invalid_records(
         return Ok(max_timestamp);
     }
     Err(Rejected::Records { window: (window.first, window.last), total, records })
-}
-
-/// The former name of [`check_stored_records`].
-#[deprecated(note = "renamed to `check_stored_records`")]
-pub fn sound_records(batch: &Batch<'_>, decompressor: &mut Decompressor, cap: usize) -> Result<(), Rejected> {
-    check_stored_records(batch, decompressor, cap)
 }
 
 #[cfg(test)]

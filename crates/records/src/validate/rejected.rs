@@ -2,8 +2,8 @@
 
 use crate::batch::BatchError;
 use crate::compress::DecompressError;
-use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::record::RecordError;
+use ottla_base::ids::{Offset, Sequence, TimestampMs};
 
 /// Most records that [`Rejected::Records`] lists.
 pub const LISTED_MAX: usize = 1000;

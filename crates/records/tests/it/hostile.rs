@@ -8,8 +8,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
+use ottla_base::random::Random;
 use ottla_records::control::{Endpoint, LeaderChange, LeaderChangeVoter, Voter, Voters};
-use ottla_records::random::Random;
 use ottla_records::{
     BatchBuilder, Compression, Compressor, ControlRecord, Decompressor, HEADER_SIZE, Header, NewRecord, crc,
     fuzz,

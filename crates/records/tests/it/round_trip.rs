@@ -1,5 +1,6 @@
 //! Whatever is built is read back the same: records, producer fields, control records, varints.
 
+use ottla_base::uuid_text;
 use ottla_records::control::{self, Endpoint, LeaderChange, LeaderChangeVoter, Voter, Voters};
 use ottla_records::validate::{Rules, check_stored_records, produced};
 use ottla_records::*;

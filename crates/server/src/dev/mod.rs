@@ -24,8 +24,8 @@ use std::time::Instant;
 
 use clap::Parser;
 use ottla_cli::eprintln;
+use ottla_format::DirectoryLocks;
 use ottla_local_cluster::{Temporary, Topology};
-use ottla_tools::storage::{self, DirectoryLocks};
 
 use ports::Ports;
 use ready::{Format, Ready};
@@ -126,7 +126,7 @@ impl DataDir {
             return Ok(DataDir { dir: temporary.path().to_owned(), temporary: Some(temporary) });
         }
         // The shell does not expand the tilde in `--data-dir=~/x`.
-        storage::check_directory_name(&arguments.data_dir.to_string_lossy())
+        ottla_format::check_directory_name(&arguments.data_dir.to_string_lossy())
             .map_err(|error| error.to_string())?;
         let dir = std::path::absolute(&arguments.data_dir).map_err(|e| e.to_string())?;
         Ok(DataDir { dir, temporary: None })
@@ -298,7 +298,7 @@ fn existing(dir: &Path) -> Result<Option<Layout>, String> {
 /// Locks `dir`, and checks that the nodes' log directories in it are not locked. The nodes lock those
 /// themselves when they start.
 fn lock_data_dir(dir: &Path) -> Result<DirectoryLocks, String> {
-    let running = |error: storage::FormatError| {
+    let running = |error: ottla_format::FormatError| {
         format!(
             "{error}\n    next: a cluster is already running in {}; use it, or start another: ottla dev --data-dir ANOTHER_DIRECTORY",
             dir.display()

@@ -3,11 +3,11 @@
 use std::io::BufRead as _;
 use std::path::Path;
 
+use ottla_base::uuid_text;
 use ottla_config::NodeConfig;
+use ottla_format::{FormatPlan, Voters, format};
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::decide::Bootstrap;
-use ottla_records::uuid_text;
-use ottla_tools::storage::{FormatPlan, Voters, format};
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::ready::{self, ClusterState, Format, NodeState};

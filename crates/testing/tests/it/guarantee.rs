@@ -1,4 +1,4 @@
-//! Requests during ordinary faults: what Ottla serves, and where `docs/GUARANTEES.md` makes it wait.
+//! Requests during ordinary faults: what Ottla serves, and where it waits (`docs/STATUS.md`).
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! The only source of randomness in a run: splitmix64, started from the seed.
 
-use ottla_records::random::splitmix64;
+use ottla_base::random::splitmix64;
 
 /// A generator; the same seed draws the same numbers everywhere.
 #[derive(Debug, Clone)]

@@ -66,7 +66,7 @@ impl Fixture {
     /// Returns the offset that OffsetFetch reports, or -1.
     fn committed(&self) -> i64 {
         match self.fetch() {
-            GroupFuture::Ready(GroupResponse::Classic(Response::OffsetFetch(group))) => {
+            GroupFuture::Ready(Response::OffsetFetch(group)) => {
                 group.topics[0].partitions[0].committed_offset
             }
             _ => panic!("a plain fetch completes immediately"),
@@ -88,9 +88,9 @@ impl Fixture {
     }
 }
 
-fn commit_error(response: Option<GroupResponse>) -> ErrorCode {
+fn commit_error(response: Option<Response>) -> ErrorCode {
     match response {
-        Some(GroupResponse::Classic(Response::OffsetCommit(body))) => {
+        Some(Response::OffsetCommit(body)) => {
             ErrorCode::from_i16(body.topics[0].partitions[0].error_code).unwrap()
         }
         other => panic!("not an OffsetCommit response: {other:?}"),
@@ -99,7 +99,7 @@ fn commit_error(response: Option<GroupResponse>) -> ErrorCode {
 
 fn fetch_error(reply: GroupFuture) -> ErrorCode {
     match reply {
-        GroupFuture::Ready(GroupResponse::Classic(Response::OffsetFetch(group))) => {
+        GroupFuture::Ready(Response::OffsetFetch(group)) => {
             let partition = group.topics.iter().flat_map(|topic| &topic.partitions).next();
             let code = partition.map_or(0, |partition| partition.error_code);
             ErrorCode::from_i16(if group.error_code == 0 { code } else { group.error_code }).unwrap()
@@ -163,7 +163,7 @@ async fn pending_requests_fail_on_resignation() {
     fixture.host.resign(0);
     assert_eq!(commit_error(soon(committing.wait()).await), ErrorCode::NotCoordinator);
     match soon(joining.wait()).await {
-        Some(GroupResponse::Classic(Response::JoinGroup(body))) => {
+        Some(Response::JoinGroup(body)) => {
             assert_eq!(body.error_code, ErrorCode::NotCoordinator.code())
         }
         other => panic!("{other:?}"),
@@ -172,7 +172,7 @@ async fn pending_requests_fail_on_resignation() {
     assert_eq!(commit_error(Some(after)), ErrorCode::NotCoordinator);
     let heartbeat = HeartbeatRequest { group_id: "h".into(), ..Default::default() };
     match fixture.submit_request(Request::Heartbeat(heartbeat)) {
-        GroupFuture::Ready(GroupResponse::Classic(Response::Heartbeat(body))) => {
+        GroupFuture::Ready(Response::Heartbeat(body)) => {
             assert_eq!(body.error_code, ErrorCode::NotCoordinator.code());
         }
         _ => panic!("a heartbeat completes immediately"),
@@ -286,7 +286,7 @@ async fn requests_get_load_in_progress_until_the_log_is_loaded() {
         ..Default::default()
     };
     match fixture.submit_request(Request::SyncGroup(sync)) {
-        GroupFuture::Ready(GroupResponse::Classic(Response::SyncGroup(body))) => {
+        GroupFuture::Ready(Response::SyncGroup(body)) => {
             assert_eq!(body.error_code, ErrorCode::RebalanceInProgress.code(), "KAFKA-21468");
         }
         _ => panic!("the request completes immediately"),

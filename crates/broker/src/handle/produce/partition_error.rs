@@ -1,11 +1,11 @@
 //! Per-partition Produce errors and their responses.
 
+use ottla_base::uuid_text;
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
-use ottla_records::uuid_text;
 use ottla_records::validate::Rejected;
 use tracing::{debug, error, info};
 use uuid::Uuid;

@@ -10,7 +10,7 @@ use super::*;
 
 fn enter(replica: &mut Replica, phase: Phase, leader_epoch: i32, isr: &[i32]) {
     let state = ImportState::new(phase, "restore.a", TOPIC);
-    replica.config = Arc::new(TopicRules::clone(&replica.config).with_import(Some(state)));
+    replica.config = Arc::new(TopicConfig::clone(&replica.config).with_import(Some(state)));
     replica.lead(leader_epoch, isr);
 }
 

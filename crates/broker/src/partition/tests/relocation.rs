@@ -36,9 +36,9 @@ fn new_copy(partition: &Partition, relocation: &Relocation, to: &Dir) -> Log {
 fn configure(
     partition: &Arc<Partition>,
     change: impl FnOnce(&mut ottla_config::TopicConfig),
-) -> Arc<TopicRules> {
-    let mut config = TopicRules::clone(partition.state.lock().replica.config());
-    change(&mut config.config);
+) -> Arc<TopicConfig> {
+    let mut config = TopicConfig::clone(partition.state.lock().replica.config());
+    change(&mut config);
     let config = Arc::new(config);
     partition.configure(config.clone());
     config
@@ -175,7 +175,7 @@ fn existing_future_log_starts_over_during_an_import() {
     let (_paths, [mut one, ..]) = three();
     let (_path, to) = elsewhere();
     let state = ImportState::new(Phase::Copying, "restore.a", TOPIC);
-    one.config = Arc::new(TopicRules::clone(&one.config).with_import(Some(state)));
+    one.config = Arc::new(TopicConfig::clone(&one.config).with_import(Some(state)));
     append_imported(&one.partition, 0, "copied");
     one.lead(9, &[1]);
     let relocation = begin(&one.partition);

@@ -84,7 +84,7 @@ fn an_append_that_rolls_the_segment_is_left_to_the_queue() {
     let (_path, partitions) = led(1);
     assert!(matches!(try_append(&partitions[0]), Ok(Some(1))));
     let mut rules = (**partitions[0].state.lock().replica.config()).clone();
-    rules.config.segment_bytes = partitions[0].size_bytes() as i32 + 10;
+    rules.segment_bytes = partitions[0].size_bytes() as i32 + 10;
     partitions[0].configure(Arc::new(rules));
     assert!(matches!(try_append(&partitions[0]), Ok(None)));
     assert_eq!(partitions[0].metrics().map(|it| (it.log_end, it.segments)), Some((2, 1)));
@@ -130,7 +130,7 @@ async fn a_deposed_leader_turns_requests_away_before_it_can_resign() {
 async fn appends_behind_a_slow_flush_share_a_later_one() {
     let (_path, partitions) = led(2);
     let mut rules = (**partitions[0].state.lock().replica.config()).clone();
-    rules.config.flush_messages = 1;
+    rules.flush_messages = 1;
     let rules = Arc::new(rules);
     partitions.iter().for_each(|partition| partition.configure(rules.clone()));
     let dir = partitions[0].state.lock().dir.clone();

@@ -9,7 +9,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 use ottla_config::{Listener, NodeConfig};
 use ottla_registry::Response;
 use ottla_security::Principal;
-use ottla_security::sasl::SaslMechanism as Mechanism;
+use ottla_security::sasl::SaslMechanism;
 use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash};
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq as _;
@@ -58,7 +58,9 @@ fn invalid(why: &str) -> Failure {
 }
 
 fn accepts_passwords(sasl: &Sasl) -> bool {
-    sasl.mechanisms.iter().any(|(mechanism, _)| matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_)))
+    sasl.mechanisms
+        .iter()
+        .any(|(mechanism, _)| matches!(mechanism, SaslMechanism::Plain | SaslMechanism::Scram(_)))
 }
 
 /// Returns the verifier of signed tokens. Anyone can forge an unsigned one.
@@ -174,7 +176,7 @@ async fn verify_scram(client: &Client, sasl: &Sasl, user: &str, password: &str) 
     let image = client.shared.node.metadata.image();
     let mut candidates: Vec<(Hash, Vec<u8>, i32, Vec<u8>)> = Vec::new();
     for (mechanism, _) in &sasl.mechanisms {
-        let Mechanism::Scram(hash) = *mechanism else { continue };
+        let SaslMechanism::Scram(hash) = *mechanism else { continue };
         match image.scram.get(&(hash.code(), user.to_owned())) {
             Some(known) => {
                 candidates.insert(0, (hash, known.salt.to_vec(), known.iterations, known.stored_key.to_vec()))

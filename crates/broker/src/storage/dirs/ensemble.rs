@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_base::uuid_text;
 use ottla_log::MetaProperties;
 use ottla_log::fs::Disk;
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use crate::start_error::{FailedDir, StartError};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
 
 use ottla_client::Properties;
-use ottla_config::providers::Outside;
+use ottla_config::providers::ProviderEnvironment;
 use ottla_config::settings::Settings;
 use ottla_config::text;
 use ottla_config::value::split_list;
@@ -19,7 +19,7 @@ const MAX_FILE_BYTES: u64 = 16 << 20;
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessEnvironment;
 
-impl Outside for ProcessEnvironment {
+impl ProviderEnvironment for ProcessEnvironment {
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         std::fs::File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
@@ -109,7 +109,6 @@ pub fn jaas_file() -> Option<String> {
 
 /// The failure to load the JAAS file that `-Djava.security.auth.login.config` names. The messages quote no secret.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum JaasFileError {
     /// The file cannot be read.
     #[error("{path}: {source}\n    next: check the path of -D{} in KAFKA_OPTS", LOGINS)]
@@ -221,23 +220,6 @@ fn of_listeners(settings: &Settings, file: &jaas::File) -> Vec<(String, String)>
         Some((jaas_key(&name, &mechanism), entry.line()))
     };
     unconfigured(settings).into_iter().filter_map(line).collect()
-}
-
-/// Deprecated name of [`ProcessEnvironment`].
-#[deprecated(note = "renamed to `ProcessEnvironment`")]
-pub use self::ProcessEnvironment as Elsewhere;
-
-/// Like [`client_jaas_config`], with the error as text.
-#[deprecated(note = "use `client_jaas_config`, which returns a typed error")]
-pub fn login_of_client(properties: &Properties) -> Result<Option<(&'static str, String)>, String> {
-    client_jaas_config(properties).map_err(|error| error.to_string())
-}
-
-/// Reads the JAAS file at once and returns a function like [`listener_jaas_configs`] that cannot fail.
-#[deprecated(note = "use `listener_jaas_configs`, which returns a typed error")]
-pub fn logins_of_node() -> Result<impl Fn(&Settings) -> Vec<(String, String)>, String> {
-    let file = sections().map_err(|error| error.to_string())?;
-    Ok(move |settings: &Settings| of_listeners(settings, &file))
 }
 
 #[cfg(test)]

@@ -50,7 +50,6 @@ pub fn double(value: f64) -> String {
 
 /// Text that is not a 32-bit integer. The message is that of Java's `NumberFormatException`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[error("For input string: \"{text}\"")]
 pub struct NumberFormatError {
     /// The text.
@@ -63,12 +62,6 @@ pub struct NumberFormatError {
 /// The text is not a decimal number in the range of `i32`.
 pub fn parse_int(text: &str) -> Result<i32, NumberFormatError> {
     text.parse().map_err(|_| NumberFormatError { text: text.to_owned() })
-}
-
-/// Like [`parse_int`], with the error as text.
-#[deprecated(note = "use `parse_int`, which returns a typed error")]
-pub fn int(text: &str) -> Result<i32, String> {
-    parse_int(text).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

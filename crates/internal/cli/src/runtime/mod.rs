@@ -127,15 +127,3 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
     let future: Pin<&mut dyn Future<Output = F::Output>> = pin!(future);
     runtime.block_on(future)
 }
-
-/// Deprecated name of [`ToolException`].
-#[deprecated(note = "renamed to `ToolException`")]
-pub type Thrown = ToolException;
-
-impl Stop {
-    /// Deprecated name of [`Stop::on_stdout`].
-    #[deprecated(note = "renamed to `on_stdout`")]
-    pub fn said(message: impl std::fmt::Display) -> Stop {
-        Stop::on_stdout(message)
-    }
-}

@@ -173,13 +173,6 @@ impl NodeConfig {
         self
     }
 
-    /// Deprecated name of [`Self::with_provider_environment`].
-    #[deprecated(note = "renamed to `with_provider_environment`")]
-    #[must_use]
-    pub fn reaching(self, outside: Arc<dyn ProviderEnvironment + Send + Sync>) -> Self {
-        self.with_provider_environment(outside)
-    }
-
     /// Returns this configuration with the cluster-wide and then the per-broker dynamic values applied
     /// (Kafka's `DynamicBrokerConfig`). As in Kafka, entries that cannot be applied are skipped; they are
     /// returned as problems.

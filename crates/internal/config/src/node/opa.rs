@@ -36,7 +36,6 @@ pub(super) const KEYS: [&str; 9] = [
 
 /// The `opa.authorizer.*` settings.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OpaConfig {
     /// `opa.authorizer.url`
     pub url: String,

@@ -16,7 +16,6 @@ const TOPIC: &str = "ottla.schema.registry.topic";
 
 /// The `ottla.schema.registry.*` settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SchemaRegistryConfig {
     /// `ottla.schema.registry.listener`; `None` if this node does not serve the REST API.
     pub listener: Option<HostPort>,

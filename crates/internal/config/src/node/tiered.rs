@@ -29,7 +29,6 @@ const METADATA_TOPIC_KEYS: [(&str, RangeInclusive<i64>); 4] = [
 
 /// The tiered storage settings of a broker. `Debug` omits the values of [`Self::properties`].
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TieredConfig {
     /// The keys that configure the store, under their full names. The values include credentials.
     pub properties: BTreeMap<String, String>,
@@ -57,13 +56,13 @@ pub struct TieredConfig {
     pub custom_metadata_max_bytes: usize,
     /// `follower.fetch.last.tiered.offset.enable`
     pub fetch_last_tiered_offset: bool,
-    /// `rlmm.config.remote.log.metadata.topic.num.partitions`
+    /// `rlmm.config.remote().log.metadata.topic.num.partitions`
     pub metadata_partitions: i32,
-    /// `rlmm.config.remote.log.metadata.topic.replication.factor`, if it is set.
+    /// `rlmm.config.remote().log.metadata.topic.replication.factor`, if it is set.
     pub metadata_replication_factor: Option<i16>,
-    /// `rlmm.config.remote.log.metadata.topic.min.isr`, if it is set.
+    /// `rlmm.config.remote().log.metadata.topic.min.isr`, if it is set.
     pub metadata_min_isr: Option<i16>,
-    /// `rlmm.config.remote.log.metadata.topic.retention.ms`
+    /// `rlmm.config.remote().log.metadata.topic.retention.ms`
     pub metadata_retention_ms: i64,
 }
 

@@ -5,7 +5,6 @@ use crate::error::ConfigError;
 
 /// The tiered storage settings of a topic. In every limit, -1 means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RemoteRules {
     /// `remote.storage.enable`
     pub enabled: bool,
@@ -23,28 +22,33 @@ pub struct RemoteRules {
     pub copy_lag_bytes: i64,
 }
 
-impl RemoteRules {
-    pub(super) fn read(config: &TopicConfig, read: &Reader<'_>) -> RemoteRules {
+impl TopicConfig {
+    /// Returns the tiered storage settings, with the limits that follow others resolved.
+    #[inline]
+    #[must_use]
+    pub fn remote(&self) -> RemoteRules {
         let local = |local: i64, total: i64| if local == -2 { total.max(-1) } else { local };
-        let local_retention_ms = local(config.local_retention_ms, config.retention_ms);
-        let local_retention_bytes = local(config.local_retention_bytes, config.retention_bytes);
+        let local_retention_ms = local(self.local_retention_ms, self.retention_ms);
+        let local_retention_bytes = local(self.local_retention_bytes, self.retention_bytes);
         // A broker default can change after the topic was validated, so the bound is applied here too.
-        let lag = |key: &str, retention: i64| match read.long(key) {
+        let lag = |lag: i64, retention: i64| match lag {
             -1 => retention,
             lag if retention >= 0 => lag.min(retention),
             lag => lag,
         };
         RemoteRules {
-            enabled: config.remote_storage,
-            copy_disabled: config.remote_copy_disabled,
-            delete_on_disable: config.remote_delete_on_disable,
+            enabled: self.remote_storage,
+            copy_disabled: self.remote_copy_disabled,
+            delete_on_disable: self.remote_delete_on_disable,
             local_retention_ms,
             local_retention_bytes,
-            copy_lag_ms: lag("remote.copy.lag.ms", local_retention_ms),
-            copy_lag_bytes: lag("remote.copy.lag.bytes", local_retention_bytes),
+            copy_lag_ms: lag(self.remote_copy_lag_ms, local_retention_ms),
+            copy_lag_bytes: lag(self.remote_copy_lag_bytes, local_retention_bytes),
         }
     }
+}
 
+impl RemoteRules {
     /// Returns whether `remote.copy.lag.*` allows the upload of a rolled segment whose newest record is `age_ms` old
     /// and which `following_bytes` of log follow. Either limit suffices. Nothing is delayed if there is no limit or
     /// the timestamp is in the future.

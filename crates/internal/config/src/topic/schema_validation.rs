@@ -6,7 +6,6 @@ pub(super) const KEYS: [&str; 2] = ["ottla.schema.validation.key", "ottla.schema
 
 /// How the leader checks the keys or the values of a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SchemaValidation {
     /// Not at all.
     #[default]

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Overrides, Reader, RemoteRules, SchemaValidation, TopicRules, default_value, schema_validation};
+use super::{Overrides, SchemaValidation, TopicConfig, default_value, schema_validation};
 use crate::keys::{topic_key, topic_keys, topic_synonyms};
 use crate::older::small_segment_bytes;
 use crate::settings::Settings;
@@ -16,14 +16,14 @@ fn governs_deletion(name: &str) -> bool {
         || ["cleanup", "retention", "compaction"].iter().any(|word| name.contains(word))
 }
 
-impl TopicRules {
+impl TopicConfig {
     /// Returns the rules of a topic with these stored `overrides`, and a description of each setting that cannot be read.
     /// `ignored` names the dynamic broker settings that are missing from `settings` because they are invalid.
     pub(crate) fn of_stored(
         settings: &Settings,
         ignored: &BTreeSet<String>,
         overrides: &Overrides,
-    ) -> (TopicRules, Vec<String>) {
+    ) -> (TopicConfig, Vec<String>) {
         let (mut own, mut unreadable) = (BTreeMap::new(), Vec::new());
         for (name, text) in overrides {
             let Some(key) = topic_key(name) else {
@@ -47,12 +47,11 @@ impl TopicRules {
                 .extend(inherited.map(|key| (key, format!("the dynamic broker setting {name} is invalid"))));
         }
         let value = |key: &str| own.get(key).cloned().or_else(|| default_value(settings, key));
-        let mut rules = TopicRules::of_values(&value);
+        let mut rules = TopicConfig::read(&value);
         if unreadable.iter().any(|(name, _)| *name == "remote.storage.enable") {
             // Turning tiering off gives up the remote records.
-            rules.config.remote_storage = settings.boolean("remote.log.storage.system.enable");
-            rules.config.remote_copy_disabled = true;
-            rules.remote = RemoteRules::read(&rules.config, &Reader(&value));
+            rules.remote_storage = settings.boolean("remote.log.storage.system.enable");
+            rules.remote_copy_disabled = true;
         }
         for (key, validation) in schema_validation::KEYS.iter().zip(&mut rules.schema_validation) {
             if unreadable.iter().any(|(name, _)| name == key) {
@@ -67,18 +66,19 @@ impl TopicRules {
 
     /// Turns off retention, compaction and the deletion of remote segments.
     pub fn suspend_deletion(&mut self) {
-        let TopicRules { config, remote, .. } = self;
-        (config.cleanup.delete, config.remote_delete_on_disable, remote.delete_on_disable) =
-            (false, false, false);
-        (config.retention_ms, config.local_retention_ms, remote.local_retention_ms) = (-1, -1, -1);
-        (config.retention_bytes, config.local_retention_bytes, remote.local_retention_bytes) = (-1, -1, -1);
+        self.cleanup.delete = false;
+        self.remote_delete_on_disable = false;
+        self.retention_ms = -1;
+        self.retention_bytes = -1;
+        self.local_retention_ms = -1;
+        self.local_retention_bytes = -1;
         self.is_deletion_suspended = true;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::{BrokerConfigs, NodeConfig, Overrides, TopicRules};
+    use crate::{BrokerConfigs, NodeConfig, Overrides, TopicConfig};
 
     fn values(text: &str) -> Overrides {
         text.split_whitespace()
@@ -87,7 +87,7 @@ mod tests {
             .collect()
     }
 
-    fn read(cluster: &str, topic: &str) -> (TopicRules, usize) {
+    fn read(cluster: &str, topic: &str) -> (TopicConfig, usize) {
         let file = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
                     listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nlog.dirs=/data\n";
         let mut configs = BrokerConfigs::new(NodeConfig::load("f", file.as_bytes(), &[]).unwrap().config);
@@ -120,7 +120,7 @@ mod tests {
             let (rules, problems) =
                 read(cluster, &format!("{topic} retention.bytes=5 min.insync.replicas=2"));
             assert!(rules.is_deletion_suspended && !rules.cleanup.delete, "{cluster}{topic}");
-            assert_eq!((rules.retention_bytes, rules.remote.local_retention_ms), (-1, -1));
+            assert_eq!((rules.retention_bytes, rules.remote().local_retention_ms), (-1, -1));
             assert_eq!((rules.min_insync_replicas, problems), (2, 1));
         }
         assert!(

@@ -1,7 +1,7 @@
 //! Tiered storage settings of nodes and topics.
 
 use ottla_config::topic::validate_topic;
-use ottla_config::{BrokerConfigs, Loaded, NodeConfig, Overrides, TopicRules};
+use ottla_config::{BrokerConfigs, Loaded, NodeConfig, Overrides, TopicConfig};
 
 const BROKER: &str = "process.roles=broker\nnode.id=2\nlisteners=PLAINTEXT://:9092";
 const CONTROLLER: &str = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://:9093";
@@ -39,8 +39,8 @@ fn plugin_keys_are_accepted_and_never_shown() {
         "remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager",
         "remote.log.storage.manager.impl.prefix=own.",
         "own.storage.aws.secret.access.key=hunter2",
-        "rlmm.config.remote.log.metadata.common.client.ssl.key.password=hunter2",
-        "rlmm.config.remote.log.metadata.topic.replication.factor=2",
+        "rlmm.config.remote().log.metadata.common.client.ssl.key.password=hunter2",
+        "rlmm.config.remote().log.metadata.topic.replication.factor=2",
     ];
     let Loaded { config, warnings, unserved } = load(BROKER, &lines).unwrap();
     assert_eq!((warnings, unserved), (vec![], vec![]));
@@ -71,7 +71,7 @@ fn other_classes_and_invalid_numbers_are_rejected() {
         assert!(load(BROKER, &[URL, &line]).unwrap().unserved[0].message.starts_with(&line));
         assert_eq!(load(BROKER, &[&line]).unwrap().unserved, [], "unused while tiered storage is off");
     }
-    let error = load(BROKER, &[URL, "rlmm.config.remote.log.metadata.topic.num.partitions=0"]).unwrap_err();
+    let error = load(BROKER, &[URL, "rlmm.config.remote().log.metadata.topic.num.partitions=0"]).unwrap_err();
     assert!(error.contains("num.partitions must be an integer from 1"), "{error}");
 }
 
@@ -85,7 +85,7 @@ fn quotas_are_dynamic() {
 #[test]
 fn local_retention_and_copy_lag_are_resolved() {
     let config = load(BROKER, &[URL]).unwrap().config;
-    let remote = |text| TopicRules::of_topic(config.settings(), &overrides(text)).unwrap().remote;
+    let remote = |text| TopicConfig::of_topic(config.settings(), &overrides(text)).unwrap().remote();
     let delayed = remote("retention.ms=100,local.retention.bytes=50,remote.copy.lag.ms=-1");
     assert_eq!((delayed.local_retention_ms, delayed.local_retention_bytes), (100, 50));
     assert!(!delayed.is_copy_due(99, 49) && delayed.is_copy_due(100, 0) && delayed.is_copy_due(0, 50));

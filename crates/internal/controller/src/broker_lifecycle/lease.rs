@@ -4,7 +4,7 @@
 //! of the controllers into one of the brokers. The lease is therefore waived once the heartbeats get no response, and the broker
 //! then acknowledges as Apache Kafka does.
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 use uuid::Uuid;
 
 /// A broker's lease. It counts from when a heartbeat was sent, because the session counts from a later time.

@@ -11,13 +11,13 @@ mod shutdown;
 mod tests;
 mod unreported;
 
+use ottla_base::{mutant, uuid_text};
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
     ElectLeadersRequest, ElectLeadersResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
-use ottla_records::{mutant, uuid_text};
 use tracing::{info, warn};
 use uuid::Uuid;
 
@@ -39,7 +39,6 @@ const START_HEARTBEAT_TIMEOUT_MS: i64 = 5_000;
 
 /// The static settings of a [`BrokerLifecycle`].
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct LifecycleSettings {
     /// `node.id`
     pub broker_id: i32,
@@ -69,7 +68,6 @@ impl LifecycleSettings {
 
 /// The state of a log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DirState {
     /// It takes writes and new replicas.
     Online,
@@ -104,7 +102,6 @@ pub trait LifecycleHost {
 
 /// A request to the active controller.
 #[derive(Debug, Clone)]
-// Exhaustive: the host must be able to send every request.
 pub enum LifecycleRequest {
     /// Registers this incarnation.
     Register(BrokerRegistrationRequest),
@@ -118,7 +115,6 @@ pub enum LifecycleRequest {
 
 /// The response to a [`LifecycleRequest`].
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub enum LifecycleResponse {
     /// The response to [`LifecycleRequest::Register`].
     Register(BrokerRegistrationResponse),
@@ -134,7 +130,6 @@ pub enum LifecycleResponse {
 
 /// What the host must do next.
 #[derive(Debug, Clone)]
-// Exhaustive: the host must carry out every step.
 pub enum LifecycleStep {
     /// Send a request, and pass its outcome to [`BrokerLifecycle::handle_response`] within the timeout.
     Send {
@@ -153,7 +148,6 @@ pub enum LifecycleStep {
 
 /// How a broker's membership ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LifecycleEnd {
     /// The controller has moved the leaderships and fenced the broker.
     ShutDown,

@@ -1,9 +1,9 @@
 //! The first registration of a broker process: its retries, its errors, and replacing an earlier incarnation.
 
+use ottla_base::uuid_text;
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::UnregisterBrokerRequest;
-use ottla_records::uuid_text;
 use tracing::{error, info, warn};
 
 use super::{

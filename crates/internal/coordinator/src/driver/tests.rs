@@ -1,9 +1,9 @@
 //! Tests the driver with an in-memory log and a small shard that stores words and replies with their offsets.
 
+use crate::{Record, Token};
 use bytes::Bytes;
+use ottla_base::ids::ProducerId;
 use ottla_records::control::end_transaction_batch;
-use ottla_records::coordinator::{Record, Token};
-use ottla_records::ids::ProducerId;
 use ottla_records::{Batch, BatchBuilder, NewRecord};
 
 use super::*;
@@ -32,7 +32,7 @@ fn record(word: &'static str) -> Record {
 impl CoordinatorShard for Words {
     type Config = ();
     type Response = Result<Offset, ErrorCode>;
-    type Errand = ();
+    type Task = ();
     type Notice = String;
     type ReplayError = String;
     const NAME: &str = "Words";
@@ -65,7 +65,7 @@ impl CoordinatorShard for Words {
     }
 
     fn on_appended(&mut self, _: Moment, id: AppendId, outcome: Result<Offset, ErrorCode>) {
-        self.effects.push_back(Effect::Say(ShardOutput::Reply { token: id, response: outcome }));
+        self.effects.push_back(Effect::Reply { token: id, response: outcome });
     }
 
     fn next_deadline(&self) -> Option<i64> {
@@ -80,7 +80,7 @@ impl CoordinatorShard for Words {
         self.effects.pop_front()
     }
 
-    fn holds(&self) -> String {
+    fn summary(&self) -> String {
         String::new()
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
-use ottla_records::mutant;
 
 use super::{Classic, State};
 use crate::member::{Member, Protocol};

@@ -94,7 +94,7 @@ impl Kind for Consumer {
     type CurrentValue = ConsumerGroupCurrentMemberAssignmentValue;
     type Own = Own;
     type Response = ConsumerGroupHeartbeatResponse;
-    type Errand = ();
+    type Task = ();
 
     fn target_of(value: ConsumerGroupTargetAssignmentMemberValue) -> Partitions {
         collected(value.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions)))

@@ -1,7 +1,7 @@
 //! Member validation for OffsetCommit and OffsetFetch.
 
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::mutant;
 
 use super::group::ModernGroup;
 use super::kind::Kind;

@@ -48,8 +48,7 @@ pub trait Kind: Debug + Clone + PartialEq + Default + Send + Sync + 'static {
     /// The heartbeat response.
     type Response: Debug + Clone + PartialEq + Default + Send + 'static;
     /// Follow-up work that a step requires outside the group.
-    #[doc(alias = "BackgroundTask")]
-    type Errand: Debug + Clone + PartialEq + Default + Send + 'static;
+    type Task: Debug + Clone + PartialEq + Default + Send + 'static;
 
     /// Converts a record to a target assignment.
     fn target_of(value: Self::TargetValue) -> Partitions<Self::AssignmentKey>;

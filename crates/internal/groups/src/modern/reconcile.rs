@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 use super::change::{Current, MemberState, PartitionEpochs, Partitions};
 use super::kind::Kind;

@@ -1,7 +1,7 @@
 //! [`Step`]: the atomic update that a heartbeat or timer makes to a group.
 
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::mutant;
 
 use super::change::{Change, Current, MemberState, TargetEpoch};
 use super::group::ModernGroup;
@@ -38,8 +38,7 @@ pub struct Step<K: Kind> {
     /// The update to the rebalance timer of the member that sent the heartbeat.
     pub rebalance_timer: RebalanceTimer,
     /// Follow-up work outside the group.
-    #[doc(alias = "background_task")]
-    pub errand: K::Errand,
+    pub task: K::Task,
 }
 
 /// Returns whether less than `interval_ms` has passed since `since_ms`, where 0 means never. A future
@@ -74,7 +73,7 @@ impl<'a, K: Kind> StepBuilder<'a, K> {
             undo: self.undo,
             response: K::Response::default(),
             rebalance_timer: RebalanceTimer::Unchanged,
-            errand: K::Errand::default(),
+            task: K::Task::default(),
         }
     }
 

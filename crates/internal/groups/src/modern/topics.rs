@@ -52,7 +52,7 @@ pub(crate) fn group_hash(topics: &BTreeMap<&str, Topic>) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use ottla_records::uuid_text;
+    use ottla_base::uuid_text;
 
     use super::*;
 

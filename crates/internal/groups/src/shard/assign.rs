@@ -4,9 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Shard;
-use super::context::{ShardEffect, Timer};
+use super::context::Timer;
 use super::modern::{OpenedGroup, StoredKind};
 use crate::api::BackgroundTask;
+use crate::api::Effect;
 use crate::consumer::Consumer;
 use crate::modern::{Assignment, ModernGroup, StepBuilder, Targets, Ticket};
 use crate::settings::Settings;
@@ -109,7 +110,7 @@ impl Shard {
             Assigned(Box::new(move |shard| shard.take_targets(&id, &ticket, targets)))
         };
         let assign = Assign { group: id.clone(), run: Arc::new(run) };
-        context.effects.push_back(ShardEffect::Task(BackgroundTask::Assign(assign)));
+        context.effects.push_back(Effect::Task(BackgroundTask::Assign(assign)));
         true
     }
 

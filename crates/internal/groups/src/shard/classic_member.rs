@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_base::uuid_text;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
 use ottla_protocol::messages::join_group_request::JoinGroupRequest;
@@ -12,7 +13,6 @@ use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::leave_group_response::MemberResponse;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
 use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::context::{OnComplete, ShardContext, Timer, Undo, Write};

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use crate::api::Effect;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
-use super::context::ShardEffect;
 use super::modern::{OpenedGroup, StoredKind};
 use super::{Group, Shard};
-use crate::api::{AppendId, BackgroundTask, Client, GroupResponse, Token};
+use crate::api::{AppendId, BackgroundTask, Client, Response, Token};
 use crate::consumer::{Consumer, Resolve, Resolved, VisibleTopics, check, owned};
 use crate::modern::{LEAVE_GROUP_MEMBER_EPOCH, RequestError, reject};
 use crate::{migration, responses};
@@ -34,7 +34,7 @@ impl Shard {
         let member = (&*request.member_id, request.member_epoch);
         match self.unless_late::<Consumer, _>(&request.group_id, member, || owned(request), heartbeat) {
             Ok((append, response)) => {
-                let response = GroupResponse::ConsumerGroupHeartbeat(response);
+                let response = Response::ConsumerGroupHeartbeat(response);
                 self.context.reply_in_order(append, token, response);
             }
             Err(RequestError { error, message }) => {
@@ -124,7 +124,7 @@ impl Shard {
         let expressions = group.outdated_expressions(wall_ms, &*image, &settings.consumer);
         if !expressions.is_empty() && self.matching.insert(id.clone()) {
             let resolve = Resolve { group: id.clone(), expressions, image, visible };
-            self.context.effects.push_back(ShardEffect::Task(BackgroundTask::Resolve(resolve)));
+            self.context.effects.push_back(Effect::Task(BackgroundTask::Resolve(resolve)));
         }
     }
 
@@ -150,7 +150,7 @@ impl Shard {
             Ok(group) => group.describe(usual, |topic| settings.image.topic_name(topic)),
             Err((error, message)) => responses::undescribed(id, error, message),
         });
-        let response = GroupResponse::ConsumerGroupDescribe(described.collect());
+        let response = Response::ConsumerGroupDescribe(described.collect());
         self.context.reply(token, response);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use crate::api::Effect;
 use bytes::Bytes;
 use ottla_coordinator::Timers;
 use ottla_protocol::error_code::ErrorCode;
@@ -11,7 +12,7 @@ use ottla_protocol::messages::join_group_response::JoinGroupResponse;
 use super::group::Group;
 use super::late::Connections;
 use super::modern::Rollback;
-use crate::api::{Append, AppendId, BackgroundTask, GroupResponse, InTransaction, Notice, Record, Token};
+use crate::api::{Append, AppendId, InTransaction, Notice, Record, Response, Token};
 use crate::classic::Classic;
 use crate::member::{Member, PendingJoin, Protocol};
 use crate::offsets::{Committed, GroupPartition};
@@ -96,7 +97,7 @@ pub(super) struct Write {
     pub(super) in_transaction: Vec<(GroupPartition, Committed)>,
     pub(super) then: OnComplete,
     pub(super) undo: Vec<Undo>,
-    pub(super) replies: Vec<(Token, GroupResponse)>,
+    pub(super) replies: Vec<(Token, Response)>,
     /// Whether it has timed out. A response that starts to wait for it afterwards gets a new timeout.
     pub(super) is_late: bool,
 }
@@ -116,15 +117,6 @@ impl Default for Write {
     }
 }
 
-/// An entry in the shard's effect queue.
-#[derive(Debug)]
-pub(super) enum ShardEffect {
-    Append(Append),
-    Reply(Token, GroupResponse),
-    Notice(Notice),
-    Task(BackgroundTask),
-}
-
 #[derive(Debug)]
 pub(crate) struct ShardContext {
     pub(super) settings: Settings,
@@ -139,7 +131,7 @@ pub(crate) struct ShardContext {
     pub(super) connection: Option<u64>,
     /// By group and member ID.
     pub(super) connections: BTreeMap<(Arc<str>, Arc<str>), Connections>,
-    pub(super) effects: VecDeque<ShardEffect>,
+    pub(super) effects: VecDeque<Effect>,
     pub(super) writes: BTreeMap<AppendId, Write>,
     pub(super) issued: AppendId,
 }
@@ -160,8 +152,8 @@ impl ShardContext {
         }
     }
 
-    pub(super) fn reply(&mut self, token: Token, response: impl Into<GroupResponse>) {
-        self.effects.push_back(ShardEffect::Reply(token, response.into()));
+    pub(super) fn reply(&mut self, token: Token, response: Response) {
+        self.effects.push_back(Effect::Reply { token, response });
     }
 
     pub(super) fn reply_join(&mut self, pending_join: PendingJoin, response: JoinGroupResponse) {
@@ -173,7 +165,7 @@ impl ShardContext {
     }
 
     pub(super) fn notice(&mut self, notice: Notice) {
-        self.effects.push_back(ShardEffect::Notice(notice));
+        self.effects.push_back(Effect::Notice(notice));
     }
 
     /// Milliseconds since 1970: the time that records carry and are compared with.
@@ -196,7 +188,7 @@ impl ShardContext {
         let timeout = self.after(self.settings.classic.write_timeout_ms);
         self.timers.set(Timer::Write { append: id }, timeout);
         self.writes.insert(id, write);
-        self.effects.push_back(ShardEffect::Append(Append { id, records, transaction }));
+        self.effects.push_back(Effect::Append(Append { id, records, transaction }));
         id
     }
 
@@ -213,35 +205,25 @@ impl ShardContext {
     }
 
     /// Sends `response` when append `id` is committed, or now if nothing was to be appended.
-    pub(super) fn reply_after(
-        &mut self,
-        id: Option<AppendId>,
-        token: Token,
-        response: impl Into<GroupResponse>,
-    ) {
+    pub(super) fn reply_after(&mut self, id: Option<AppendId>, token: Token, response: Response) {
         match id {
             None => self.reply(token, response),
             Some(id) => {
                 let write = self.writes.get_mut(&id).expect("GROUPS-20 the append was issued just now");
-                write.replies.push((token, response.into()));
+                write.replies.push((token, response));
             }
         }
     }
 
     /// Like [`ShardContext::reply_after`], but without an append of its own the response waits for the
     /// earlier ones. Clients thus never see state that may still be rolled back.
-    pub(super) fn reply_in_order(
-        &mut self,
-        id: Option<AppendId>,
-        token: Token,
-        response: impl Into<GroupResponse>,
-    ) {
+    pub(super) fn reply_in_order(&mut self, id: Option<AppendId>, token: Token, response: Response) {
         let Some(id) = id.or_else(|| self.writes.last_key_value().map(|(id, _)| *id)) else {
             return self.reply(token, response);
         };
         let timeout = self.after(self.settings.classic.write_timeout_ms);
         let write = self.writes.get_mut(&id).expect("GROUPS-20 the append was issued and has no outcome yet");
-        write.replies.push((token, response.into()));
+        write.replies.push((token, response));
         if std::mem::take(&mut write.is_late) {
             self.timers.set(Timer::Write { append: id }, timeout);
         }

@@ -1,19 +1,18 @@
 //! The [`CoordinatorShard`] implementation of the group coordinator.
 
-use ottla_coordinator::{CoordinatorShard, Effect, LogRecord, Moment, ShardOutput};
+use ottla_base::ids::{Offset, ProducerId};
+use ottla_coordinator::{CoordinatorShard, Effect, LogRecord, Moment};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::{Offset, ProducerId};
 
 use super::Shard;
-use super::context::ShardEffect;
-use crate::api::{AppendId, BackgroundTask, GroupResponse, Notice};
+use crate::api::{AppendId, BackgroundTask, Notice, Response};
 use crate::record::ReplayError;
 use crate::settings::Settings;
 
 impl CoordinatorShard for Shard {
     type Config = Settings;
-    type Response = GroupResponse;
-    type Errand = BackgroundTask;
+    type Response = Response;
+    type Task = BackgroundTask;
     type Notice = Notice;
     type ReplayError = ReplayError;
     const NAME: &str = "GroupCoordinator";
@@ -52,15 +51,10 @@ impl CoordinatorShard for Shard {
     }
 
     fn next_effect(&mut self) -> Option<Effect<Shard>> {
-        Some(match self.context.effects.pop_front()? {
-            ShardEffect::Append(append) => Effect::Append(append),
-            ShardEffect::Reply(token, response) => Effect::Say(ShardOutput::Reply { token, response }),
-            ShardEffect::Notice(notice) => Effect::Say(ShardOutput::Notice(notice)),
-            ShardEffect::Task(background_task) => Effect::Say(ShardOutput::Errand(background_task)),
-        })
+        self.context.effects.pop_front()
     }
 
-    fn holds(&self) -> String {
+    fn summary(&self) -> String {
         let (groups, offsets) = self.size();
         format!("{groups} groups, {offsets} offsets")
     }

@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla_records::mutant;
 use uuid::Uuid;
 
 use super::context::Timer;

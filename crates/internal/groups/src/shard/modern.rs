@@ -6,8 +6,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::mutant;
 
 use super::assign::Offloaded;
 use super::context::{ShardContext, Timer, Undo, Write};
@@ -112,7 +112,7 @@ impl fmt::Debug for Rollback {
 }
 
 /// The append that a heartbeat response waits for, the response, and the follow-up work.
-type HeartbeatResult<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::Errand);
+type HeartbeatResult<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::Task);
 
 impl Shard {
     /// Returns the group id as an `Arc`, shared with the group table if the group exists.
@@ -207,7 +207,7 @@ impl Shard {
             let timeout_ms = group.members.get(&*member).map_or(0, K::rebalance_timeout_ms);
             context.follow_rebalance(id, &member, RebalanceTimer::Start { timeout_ms });
         }
-        let (mut response, background_task) = (step.response.clone(), step.errand.clone());
+        let (mut response, background_task) = (step.response.clone(), step.task.clone());
         let default_ms = *K::heartbeat_interval_ms(&mut response);
         let is_early = context.settings.early_heartbeats && epoch >= 0;
         if is_early {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_base::ids::{NO_PRODUCER_ID, Offset, ProducerId};
+use ottla_base::mutant;
 use ottla_coordinator::LogRecord;
 use ottla_protocol::coordinator_records::group_metadata_value::{GroupMetadataValue, MemberMetadata};
-use ottla_records::ids::{NO_PRODUCER_ID, Offset, ProducerId};
-use ottla_records::mutant;
 
 use super::context::Write;
 use super::modern::StoredKind;

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::modern::{OpenedGroup, StoredKind};
 use super::{Phase, Shard};
-use crate::api::{AppendId, Client, GroupResponse, Token};
+use crate::api::{AppendId, Client, Response, Token};
 use crate::modern::RequestError;
 use crate::share::{Share, ShareGroup, ShareRequest, ShareResponse, Step, check};
 
@@ -16,23 +16,23 @@ impl Shard {
     pub fn share_group(&mut self, now_ms: i64, client: Client<'_>, token: Token, request: ShareRequest) {
         self.context.now_ms = now_ms;
         if let Some(error) = self.inactive_error() {
-            return self.context.reply(token, GroupResponse::Share(request.rejected(error)));
+            return self.context.reply(token, Response::Share(request.rejected(error)));
         }
         let (append, response) = match request {
             ShareRequest::Heartbeat(request) => match self.share_heartbeat(client, &request) {
                 Ok(done) => done,
                 Err(RequestError { error, message }) => {
                     let response = ShareResponse::heartbeat_error(error, Some(message));
-                    return self.context.reply(token, GroupResponse::Share(response));
+                    return self.context.reply(token, Response::Share(response));
                 }
             },
             ShareRequest::Describe(groups) => {
                 let response = ShareResponse::Describe(self.describe_share_groups(groups));
-                return self.context.reply(token, GroupResponse::Share(response));
+                return self.context.reply(token, Response::Share(response));
             }
             ShareRequest::Known(group) => {
                 let known = self.shared(&group).map(|group| group.initialized());
-                return self.context.reply(token, GroupResponse::Share(ShareResponse::Known(known)));
+                return self.context.reply(token, Response::Share(ShareResponse::Known(known)));
             }
             ShareRequest::Initialized { group, known, failed } => {
                 let done = self.share_step(&group, OpenedGroup::default(), |group, _| {
@@ -48,7 +48,7 @@ impl Shard {
                     self.empty_share_group(&group)?;
                     self.share_step(&group, opened, |group, wall_ms| {
                         let step = group.begin_at(wall_ms, &offsets);
-                        let begin = step.errand.clone();
+                        let begin = step.task.clone();
                         (step, begin)
                     })
                 });
@@ -71,7 +71,7 @@ impl Shard {
                 (append, ShareResponse::Done(outcome))
             }
         };
-        self.context.reply_in_order(append, token, GroupResponse::Share(response));
+        self.context.reply_in_order(append, token, Response::Share(response));
     }
 
     fn shared(&mut self, id: &str) -> Result<&mut ShareGroup, ErrorCode> {

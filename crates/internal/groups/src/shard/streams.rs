@@ -10,7 +10,7 @@ use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHear
 use super::Shard;
 use super::context::Timer;
 use super::modern::{OpenedGroup, StoredKind};
-use crate::api::{AppendId, Client, GroupResponse, Token};
+use crate::api::{AppendId, Client, Response, Token};
 use crate::modern::RequestError;
 use crate::responses;
 use crate::streams::{Streams, check, owned};
@@ -35,7 +35,7 @@ impl Shard {
         let member = (&*request.member_id, request.member_epoch);
         match self.unless_late::<Streams, _>(&request.group_id, member, || owned(request), heartbeat) {
             Ok((append, response, missing)) => {
-                let response = GroupResponse::StreamsGroupHeartbeat(response, missing);
+                let response = Response::StreamsGroupHeartbeat(response, missing);
                 self.context.reply_in_order(append, token, response);
             }
             Err(RequestError { error, message }) => {
@@ -97,7 +97,7 @@ impl Shard {
                 DescribedGroup { group_id: id, error_code: error.code(), error_message, ..Default::default() }
             }
         });
-        let response = GroupResponse::StreamsGroupDescribe(described.collect());
+        let response = Response::StreamsGroupDescribe(described.collect());
         self.context.reply(token, response);
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
-use ottla_records::mutant;
 
 use super::context::{OnComplete, ShardContext, Timer};
 use super::{Group, Shard};

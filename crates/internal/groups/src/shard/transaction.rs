@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use ottla_base::ids::{Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use ottla_records::ids::{Offset, ProducerEpoch, ProducerId};
 
 use super::commit::is_too_long;
 use super::context::{Undo, Write};
@@ -31,7 +31,7 @@ impl Shard {
         version: i16,
         request: &TxnOffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        let generation = request.generation_id;
+        let generation = request.generation_id_or_member_epoch;
         let instance = request.group_instance_id.as_deref();
         match self.groups.get(&*request.group_id) {
             None if generation < 0 => Ok(()),
@@ -124,7 +124,7 @@ impl Shard {
             transaction: Some(transaction),
             in_transaction: offsets,
             undo,
-            replies: vec![(token, Response::TxnOffsetCommit(response).into())],
+            replies: vec![(token, Response::TxnOffsetCommit(response))],
             ..Write::default()
         };
         self.context.append(records, write);
@@ -141,7 +141,7 @@ impl Shard {
         let transaction = InTransaction { producer_id, producer_epoch, guard: None, marker: Some(marker) };
         let write = Write {
             transaction: Some(transaction),
-            replies: vec![(token, Response::EndTransaction(ErrorCode::None).into())],
+            replies: vec![(token, Response::EndTransaction(ErrorCode::None))],
             ..Write::default()
         };
         self.context.append(Vec::new(), write);

@@ -6,7 +6,7 @@ use ottla_protocol::error_code::ErrorCode;
 
 use super::context::{OnComplete, ShardContext, Timer, Undo, Write};
 use super::{Group, Phase, Shard};
-use crate::api::{AppendId, GroupResponse, Notice, Token};
+use crate::api::{AppendId, Notice, Response, Token};
 use crate::classic::{Classic, State};
 use crate::responses;
 
@@ -196,7 +196,7 @@ impl ShardContext {
         }
     }
 
-    fn fail_replies(&mut self, replies: Vec<(Token, GroupResponse)>, error: ErrorCode) {
+    fn fail_replies(&mut self, replies: Vec<(Token, Response)>, error: ErrorCode) {
         for (token, response) in replies {
             self.reply(token, responses::into_write_error(response, error));
         }

@@ -52,7 +52,7 @@ impl ShareGroup {
         }
         let start = |topic, partition| offsets.get(&(topic, partition)).map_or(-1, |(_, offset)| *offset);
         let background_task = step.begin(wall_ms, &mut state, fresh, start);
-        Step { errand: background_task, ..step.done() }
+        Step { task: background_task, ..step.done() }
     }
 
     /// Starts deleting the share state of `topics`, or of all topics if `None`. Returns the partitions to

@@ -80,7 +80,7 @@ impl Kind for Share {
     type CurrentValue = ShareGroupCurrentMemberAssignmentValue;
     type Own = Option<StatePartitions>;
     type Response = ShareGroupHeartbeatResponse;
-    type Errand = PartitionsToInitialize;
+    type Task = PartitionsToInitialize;
 
     fn target_of(value: ShareGroupTargetAssignmentMemberValue) -> Partitions {
         collected(value.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions)))

@@ -100,7 +100,7 @@ impl ShareGroup {
             assignment,
             ..Default::default()
         };
-        Ok(Step { response, errand: background_task, ..step.done() })
+        Ok(Step { response, task: background_task, ..step.done() })
     }
 
     /// Checks that the sender is a member or may join.

@@ -61,11 +61,11 @@ fn partitions_are_assigned_once_initialized() {
     assert_eq!(records, [10, 11, 13, 12, 14, 15]);
     assert_eq!((joined.response.member_epoch, given(&joined)), (2, Some(0)));
     assert_eq!(
-        joined.errand,
+        joined.task,
         PartitionsToInitialize { state_epoch: 2, partitions: vec![(TOPIC, 0, -1), (TOPIC, 1, -1)] }
     );
     let (idle, records) = world.beat("m", 2);
-    assert_eq!((records, idle.errand.partitions.len(), given(&idle)), (vec![], 0, None));
+    assert_eq!((records, idle.task.partitions.len(), given(&idle)), (vec![], 0, None));
     assert_eq!(types(&world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[])), [15]);
     world.now_ms += 1_000;
     let (next, records) = world.beat("m", 2);
@@ -98,10 +98,10 @@ fn failed_initialization_is_retried() {
     world.beat("m", 0);
     world.group.initialized_by(&[(TOPIC, 0)], &[(TOPIC, 1)]);
     let (next, _) = world.beat("m", 2);
-    assert_eq!(next.errand.partitions, [(TOPIC, 1, -1)]);
+    assert_eq!(next.task.partitions, [(TOPIC, 1, -1)]);
     world.now_ms += 30_000;
     let (late, _) = world.beat("m", next.response.member_epoch);
-    assert_eq!(late.errand.partitions, [(TOPIC, 1, -1)], "nothing was heard of it");
+    assert_eq!(late.task.partitions, [(TOPIC, 1, -1)], "nothing was heard of it");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn share_group_offsets_are_altered_and_deleted() {
     let mut group = ShareGroup::new("g");
     let offsets = BTreeMap::from([((TOPIC, 0), ("t".to_owned(), 42))]);
     let step = group.begin_at(5, &offsets);
-    assert_eq!((types(&step), step.errand.partitions), (vec![11, 15], vec![(TOPIC, 0, 42)]));
+    assert_eq!((types(&step), step.task.partitions), (vec![11, 15], vec![(TOPIC, 0, 42)]));
     group.initialized_by(&[(TOPIC, 0)], &[]);
     assert_eq!(group.initialized().len(), 1);
     let (step, gone) = group.begin_delete(None);
@@ -170,8 +170,8 @@ fn added_partition_starts_at_its_first_record() {
     world.cluster = Cluster::of(&[("t", 4)]);
     world.group.needs_metadata_refresh = true;
     let (grown, _) = world.beat("m", 2);
-    assert_eq!(grown.errand.partitions, [(TOPIC, 2, 0), (TOPIC, 3, 0)]);
+    assert_eq!(grown.task.partitions, [(TOPIC, 2, 0), (TOPIC, 3, 0)]);
     drop(world.group.initialized_by(&[(TOPIC, 3)], &[(TOPIC, 2)]));
     let (retry, _) = world.beat("m", grown.response.member_epoch);
-    assert_eq!(retry.errand.partitions, [(TOPIC, 2, 0)]);
+    assert_eq!(retry.task.partitions, [(TOPIC, 2, 0)]);
 }

@@ -10,7 +10,7 @@ mod warmup;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet};
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 use super::kind::{AssignedSubtopology, TaskRole, Tasks};
 use super::offsets::Progress;

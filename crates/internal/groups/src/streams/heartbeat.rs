@@ -116,7 +116,7 @@ impl StreamsGroup {
             member_epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
             task_offset_interval_ms: config.task_offset_interval_ms,
-            acceptable_recovery_lag_offsets: config.acceptable_recovery_lag,
+            acceptable_recovery_lag: config.acceptable_recovery_lag,
             // With null, the client would keep the previous status.
             status: Some(statuses),
             active_tasks: tasks(TaskRole::Active),
@@ -126,7 +126,7 @@ impl StreamsGroup {
             partitions_by_user_endpoint: (!is_known).then(|| group.endpoints(topics)),
             ..Default::default()
         };
-        Ok(Step { response, rebalance_timer, errand: background_task, ..step.done() })
+        Ok(Step { response, rebalance_timer, task: background_task, ..step.done() })
     }
 
     /// Checks that the sender is a member or may join. Returns the static member that it replaces, if any.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 use super::StreamsGroup;
 use super::kind::{AssignedSubtopology, TaskRole};

@@ -99,7 +99,7 @@ impl Kind for Streams {
     type Own = Option<StreamsGroupTopologyValue>;
     type Response = StreamsGroupHeartbeatResponse;
     /// Topics to be created.
-    type Errand = Vec<CreatableTopic>;
+    type Task = Vec<CreatableTopic>;
 
     fn target_of(value: StreamsGroupTargetAssignmentMemberValue) -> Tasks {
         let of_role = |role, tasks: Vec<TaskIds>| {

@@ -6,7 +6,7 @@
 //! * An active task that is to become a standby is demoted immediately; only then can another member become
 //!   active.
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 use super::kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
 use crate::modern::{Current, PartitionEpochs, Reconciler, UnknownMemberState};

@@ -116,9 +116,9 @@ impl Stage {
 
     /// Creates the missing internal topics.
     fn create(&mut self, step: &Step) {
-        let made = step.errand.iter().map(|topic| (topic.name.clone(), topic.num_partitions));
+        let made = step.task.iter().map(|topic| (topic.name.clone(), topic.num_partitions));
         self.cluster.0.extend(made);
-        self.group.topics_changed(step.errand.iter().map(|topic| &*topic.name));
+        self.group.topics_changed(step.task.iter().map(|topic| &*topic.name));
     }
 }
 
@@ -205,7 +205,7 @@ fn tasks_are_assigned_once_topics_exist_and_the_initial_delay_ends() {
     let joined = stage.send(&join("m1")).unwrap();
     assert_eq!(shown(&joined.response), "1  [5, 3]");
     assert_eq!((stage.written(), stage.group.state()), ("19+ 23+ 17+ 22+".into(), "NotReady"));
-    let missing: Vec<(&str, i32)> = joined.errand.iter().map(|it| (&*it.name, it.num_partitions)).collect();
+    let missing: Vec<(&str, i32)> = joined.task.iter().map(|it| (&*it.name, it.num_partitions)).collect();
     assert_eq!(missing, [("g-by-repartition", 3), ("g-count-changelog", 3)]);
     assert_eq!(stage.beat(&heartbeat("m1", 1)), "1 - [5, 3]");
     assert_eq!(stage.written(), "");
@@ -352,7 +352,7 @@ fn copartitioned_topics_have_equal_partition_counts() {
     }];
     stage.cluster.0.insert("other".into(), 5);
     let joined = stage.send(&request).unwrap();
-    let made: Vec<i32> = joined.errand.iter().map(|topic| topic.num_partitions).collect();
+    let made: Vec<i32> = joined.task.iter().map(|topic| topic.num_partitions).collect();
     assert_eq!(made, [5, 5], "the repartition topic follows the one that is there");
     let mut stage = Stage::new();
     stage.cluster.0.insert("other".into(), 5);

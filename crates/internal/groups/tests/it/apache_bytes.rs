@@ -2,6 +2,7 @@
 //! console consumer joined a group, was assigned a topic, committed two offsets and left.
 
 use bytes::Bytes;
+use ottla_coordinator::CoordinatorShard as _;
 use ottla_groups::{Client, Config, Effect, Record, Request, Response, Shard};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
@@ -65,7 +66,7 @@ impl Run {
     }
 
     fn carry_out(&mut self, now_ms: i64) {
-        while let Some(effect) = self.shard.poll_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             match effect {
                 Effect::Append(append) => {
                     let base = self.written.len() as i64;

@@ -3,6 +3,7 @@
 
 use crate::support::requests::{join_group, offset_commit, offset_fetch};
 use crate::support::{short, show_effect, uuid};
+use ottla_coordinator::CoordinatorShard as _;
 use ottla_groups::{Client, Config, Effect, LogRecord, Record, ReplayError, Request, Shard};
 use ottla_protocol::coordinator_records::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
 use ottla_protocol::coordinator_records::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
@@ -78,7 +79,7 @@ impl Reader {
         let client = Client { id: "c", host: "/10.0.0.1", api_version };
         self.shard.handle(0, client, 0, request);
         let mut lines = Vec::new();
-        while let Some(effect) = self.shard.poll_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             if let Effect::Append(append) = &effect {
                 let base = self.offset;
                 self.offset += append.records.len() as i64;
@@ -152,7 +153,7 @@ fn a_consumer_group_is_kept_with_its_members_and_offsets() {
 
     // Nothing of it expires while it reads the topic, however long.
     reader.shard.tick(i64::MAX / 2);
-    assert_eq!(reader.shard.poll_effect(), None);
+    assert!(reader.shard.next_effect().is_none());
 }
 
 #[test]
@@ -200,7 +201,7 @@ fn a_consumer_group_comes_back_if_its_tombstones_are_not_stored() {
     let before = reader.shard.dump();
     let client = Client { id: "c", host: "/h", api_version: 2 };
     reader.shard.handle(0, client, 7, Request::DeleteGroups(vec!["k848".into()]));
-    let Some(Effect::Append(append)) = reader.shard.poll_effect() else { panic!("tombstones are issued") };
+    let Some(Effect::Append(append)) = reader.shard.next_effect() else { panic!("tombstones are issued") };
     assert_eq!(append.records.len(), 4);
     assert_ne!(reader.shard.dump(), before);
     reader.shard.appended(0, append.id, Err(ottla_protocol::ErrorCode::NotLeaderOrFollower));
@@ -262,7 +263,7 @@ fn transactional_offsets_wait_for_their_marker() {
 
     // The group and offset do not expire while the transaction is open.
     reader.shard.tick(i64::MAX / 2);
-    assert_eq!(reader.shard.poll_effect(), None);
+    assert!(reader.shard.next_effect().is_none());
 
     reader.shard.replay_marker(77, true);
     assert_eq!(reader.fetch("g", true), "OffsetFetch g NONE [t-0 5 epoch=-1 metadata='']");
@@ -288,7 +289,7 @@ fn deleted_topics_end_transactions_on_them_too() {
     reader.read_as(77, &offset("g", 0, Some(5))).unwrap();
     reader.shard.loaded(0);
     reader.shard.topics_deleted(0, &[("t", uuid(4))]);
-    let Some(Effect::Append(append)) = reader.shard.poll_effect() else { panic!("a tombstone is issued") };
+    let Some(Effect::Append(append)) = reader.shard.next_effect() else { panic!("a tombstone is issued") };
     assert_eq!(append.records, [offset("g", 0, None)]);
     reader.shard.appended(0, append.id, Ok(1));
     reader.shard.replay_marker(77, true);
@@ -300,10 +301,10 @@ fn a_topic_that_is_deleted_during_the_load_loses_all_its_offsets() {
     let mut reader = Reader::new();
     reader.read(&offset("g", 0, Some(5)));
     reader.shard.topics_deleted(0, &[("t", uuid(4))]);
-    assert_eq!(reader.shard.poll_effect(), None);
+    assert!(reader.shard.next_effect().is_none());
     reader.read(&offset("g", 1, Some(6)));
     reader.shard.loaded(0);
-    let Some(Effect::Append(append)) = reader.shard.poll_effect() else { panic!("tombstones are issued") };
+    let Some(Effect::Append(append)) = reader.shard.next_effect() else { panic!("tombstones are issued") };
     assert_eq!(append.records, [offset("g", 0, None), offset("g", 1, None)]);
 }
 

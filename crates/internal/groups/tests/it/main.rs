@@ -3,7 +3,7 @@
 mod apache_bytes;
 mod apache_consumer_group;
 mod consumer_groups;
-mod deprecated_driver;
+mod driver;
 mod logs;
 mod random;
 mod support;

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use crate::support::{Log, check_encodable, long, short, show_effect, uuid};
 use bytes::Bytes;
+use ottla_coordinator::CoordinatorShard as _;
 use ottla_groups::{Append, Client, Config, Effect, Marker, Request, Shard};
 use ottla_protocol::consumer_protocol::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_protocol::error_code::ErrorCode;
@@ -177,7 +178,7 @@ impl Stage {
 
     fn effects(&mut self) -> String {
         let mut out = String::new();
-        while let Some(effect) = self.shard.poll_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             let line = match &effect {
                 Effect::Reply { token, response } => {
                     let (name, version) = &self.tokens[*token as usize];
@@ -188,7 +189,7 @@ impl Stage {
                     self.open.insert(append.id, append.clone());
                     show_effect(&effect)
                 }
-                Effect::Notice(_) => show_effect(&effect),
+                Effect::Notice(_) | Effect::Task(_) => show_effect(&effect),
             };
             out += &short(&line);
             out += "\n";
@@ -302,7 +303,7 @@ impl Stage {
                     group_id,
                     producer_id: words.number("producer", 70),
                     producer_epoch: words.number("of", 0),
-                    generation_id,
+                    generation_id_or_member_epoch: generation_id,
                     member_id,
                     group_instance_id,
                     topics: topics.collect(),

@@ -34,7 +34,6 @@ const EPOCH_MARGIN: LeaderEpoch = 16;
 /// A request to the destination. Each one but [`Action::TellReplicas`] needs exactly one call of its `handle_*` method, also
 /// after a timeout.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Action {
     /// Send this to the partition's leader, and call [`Importer::handle_report`].
     AskLeader(PartitionId, Request),
@@ -48,7 +47,6 @@ pub enum Action {
 
 /// A request that has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Failure {
     /// It may succeed later, or may have been applied.
     #[error("{0}")]
@@ -73,7 +71,6 @@ pub enum Event {
 
 /// Input that the importer rejects.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InputError {
     /// The batches are damaged, incomplete or out of order.
     #[error("failed to import the batches of {0} at offset {1}: {2}")]

@@ -24,7 +24,6 @@ pub struct ReleaseOptions {
 /// A request to release topics. The agent decides on each ID once.
 ///
 /// A release that cannot keep some topics read-only fails to decode the newer fields, and so never releases the wrong topics.
-// Exhaustive: only `ottla-admin` and the simulator use this hidden module.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseRequest {
@@ -104,7 +103,6 @@ pub struct Status {
     pub finished: Option<String>,
 }
 
-// Exhaustive: only `ottla-admin` and the simulator use this hidden module.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicStatus {
     /// The ID of the copy, if there is one.
@@ -120,7 +118,6 @@ pub struct TopicStatus {
 }
 
 /// A point that the destination has committed.
-// Exhaustive: only `ottla-admin` and the simulator use this hidden module.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedPoint {
     pub point: Point,
@@ -129,7 +126,6 @@ pub struct RecordedPoint {
 }
 
 /// The decision to release, which is recorded before any topic changes and never changes afterwards.
-// Exhaustive: only `ottla-admin` and the simulator use this hidden module.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     pub time_ms: i64,

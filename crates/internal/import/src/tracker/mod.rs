@@ -44,7 +44,6 @@ const MAX_SURVEYS: usize = 8;
 
 /// The reason why there is no new point.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Obstacle {
     /// The batches of this partition have not all been seen yet.
     #[error("the copy of {0} has not caught up")]

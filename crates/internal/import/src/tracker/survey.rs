@@ -7,7 +7,6 @@ use ottla_base::ids::Offset;
 use crate::GroupOffsets;
 
 /// The readings of one partition.
-// Exhaustive: the order of the readings is fixed by `Survey`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Ends {
     /// For a topic, its log start offset. For `__consumer_offsets`, its end in step 1. Unused for `__transaction_state`.
@@ -20,7 +19,6 @@ pub struct Ends {
 
 /// How the source shows the state of its coordinators.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Coordinators {
     /// Their topics can be read. Each list is by partition index, and is empty if the topic does not exist yet.
     ///

@@ -37,7 +37,6 @@ enum State {
 
 /// The result of a valid token.
 #[derive(Debug, PartialEq, Eq)]
-// Exhaustive: a SASL exchange that has not failed either continues or is complete.
 pub enum ServerStep {
     /// Send this token, and wait for the client's next one.
     Challenge(Vec<u8>),

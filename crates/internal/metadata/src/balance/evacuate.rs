@@ -11,7 +11,6 @@ use super::{Broker, PartitionAssignment, racks};
 
 /// The reason why a replica cannot leave its broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-#[non_exhaustive]
 pub enum Obstacle {
     /// There is no replica to copy from.
     #[error("the partition has no leader to copy from")]
@@ -29,7 +28,6 @@ pub enum Obstacle {
 
 /// A plan that empties brokers as far as possible.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Evacuation {
     /// The target assignment.
     pub target: Vec<PartitionAssignment>,

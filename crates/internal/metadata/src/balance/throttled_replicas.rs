@@ -11,7 +11,6 @@ pub const KEYS: [&str; 2] =
 
 /// The program that adds entries. Each has its own markers, because their moves can overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Owner {
     /// `ottla rebalance`, `ottla node drain` and the console.
     Command,
@@ -21,7 +20,6 @@ pub enum Owner {
 
 /// A change of a list, as an operation of IncrementalAlterConfigs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Edit {
     /// The operation's code.
     pub operation: i8,

@@ -20,16 +20,6 @@ impl View<'_> {
         request: &CreatePartitionsRequest,
         access: Access<'_>,
         random: &mut dyn Random,
-    ) -> Decision<CreatePartitionsResponse> {
-        self.create_partitions_within(request, access, random, &mut |_| true)
-    }
-
-    /// Like [`View::create_partitions`], subject to a controller mutation quota.
-    pub fn create_partitions_within(
-        &self,
-        request: &CreatePartitionsRequest,
-        access: Access<'_>,
-        random: &mut dyn Random,
         quota: MutationQuota<'_>,
     ) -> Decision<CreatePartitionsResponse> {
         let duplicates = super::duplicates(request.topics.iter().map(|topic| topic.name.as_str()));

@@ -45,15 +45,6 @@ impl View<'_> {
         &self,
         request: &CreateTopicsRequest,
         context: &mut CreateContext<'_>,
-    ) -> Decision<CreateTopicsResponse> {
-        self.create_topics_within(request, context, &mut |_| true)
-    }
-
-    /// Like [`View::create_topics`], subject to a controller mutation quota.
-    pub fn create_topics_within(
-        &self,
-        request: &CreateTopicsRequest,
-        context: &mut CreateContext<'_>,
         quota: MutationQuota<'_>,
     ) -> Decision<CreateTopicsResponse> {
         let respond = |topics| CreateTopicsResponse { throttle_time_ms: 0, topics };

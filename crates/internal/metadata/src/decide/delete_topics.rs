@@ -60,16 +60,6 @@ impl View<'_> {
         request: &DeleteTopicsRequest,
         request_version: i16,
         access: Access<'_>,
-    ) -> Decision<DeleteTopicsResponse> {
-        self.delete_topics_within(request, request_version, access, &mut |_| true)
-    }
-
-    /// Like [`View::delete_topics`], subject to a controller mutation quota.
-    pub fn delete_topics_within(
-        &self,
-        request: &DeleteTopicsRequest,
-        request_version: i16,
-        access: Access<'_>,
         quota: MutationQuota<'_>,
     ) -> Decision<DeleteTopicsResponse> {
         let mut deletions = Deletions { results: Vec::new(), records: Vec::new(), quota };

@@ -24,7 +24,6 @@ const REPORT: i8 = 100;
 
 /// The end of a replica's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// Exhaustive: the comparison needs every field.
 pub struct LogEnd {
     /// The leader epoch of the last record, if it is known.
     pub epoch: Option<LeaderEpoch>,

@@ -45,8 +45,6 @@ pub use elect::MOVE_LEADER_ELECTION;
 pub use features::{FeatureContext, FeatureReply};
 pub(crate) use log_ends::is_report as is_log_end_report;
 pub use log_ends::{LogEnd, awaits_log_end, log_end_report};
-#[allow(deprecated)]
-pub use names::validate_topic_name;
 pub use names::{TopicNameError, check_topic_name};
 pub use place::{UsableBroker, place};
 pub use policy::TopicChange;
@@ -364,11 +362,3 @@ fn new_topic_id(image: &Image, random: &mut dyn Random) -> Uuid {
         }
     }
 }
-
-/// Deprecated name of [`ApiError`].
-#[deprecated(note = "renamed to `ApiError`")]
-pub type Refusal = ApiError;
-
-/// Deprecated name of [`MOVE_LEADER_ELECTION`].
-#[deprecated(note = "renamed to `MOVE_LEADER_ELECTION`")]
-pub const AWAY: i8 = MOVE_LEADER_ELECTION;

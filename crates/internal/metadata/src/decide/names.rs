@@ -5,7 +5,6 @@ const MAX_LENGTH: usize = 249;
 
 /// The rule that a topic name breaks. The messages are those of Kafka's `Topic.validate`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TopicNameError {
     /// The name is empty.
     #[error("Topic name is invalid: the empty string is not allowed")]
@@ -47,12 +46,6 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     } else {
         Ok(())
     }
-}
-
-/// Like [`check_topic_name`], with the error as text.
-#[deprecated(note = "use `check_topic_name`, which returns a typed error")]
-pub fn validate_topic_name(name: &str) -> Result<(), String> {
-    check_topic_name(name).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

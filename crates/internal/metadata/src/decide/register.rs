@@ -81,17 +81,6 @@ impl View<'_> {
         self.registration(request, sessions, context).err()
     }
 
-    /// Deprecated name of [`View::registration_error`].
-    #[deprecated(note = "renamed to `registration_error`")]
-    pub fn registration_refusal(
-        &self,
-        request: &BrokerRegistrationRequest,
-        sessions: &Sessions,
-        context: RegistrationContext,
-    ) -> Option<ApiError> {
-        self.registration_error(request, sessions, context)
-    }
-
     fn registration(
         &self,
         request: &BrokerRegistrationRequest,

@@ -99,7 +99,8 @@ fn replace(cluster: &mut Cluster, name: &str, configs: &[(&str, &str)]) -> Error
 fn grow(cluster: &mut Cluster, name: &str, count: i32) -> ErrorCode {
     let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
     let request = CreatePartitionsRequest { topics, ..Default::default() };
-    let decision = cluster.controller.view().create_partitions(&request, &|_, _| true, &mut Seeded(1));
+    let decision =
+        cluster.controller.view().create_partitions(&request, &|_, _| true, &mut Seeded(1), &mut |_| true);
     outcome(cluster.run(decision).results[0].error_code, None).0
 }
 
@@ -340,7 +341,7 @@ fn no_other_request_changes_the_state() {
     assert_eq!([STATE_KEY, "retention.bytes"].map(|key| stored(&cluster, "t", key)), [Some(&*copying), None]);
 
     let request = DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() };
-    let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true);
+    let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true, &mut |_| true);
     assert_eq!(cluster.run(decision).responses[0].error_code, 0);
     assert_eq!(stored(&cluster, "t", STATE_KEY), None);
 }
@@ -511,7 +512,7 @@ fn the_checkpoint_protects_the_schemas_until_it_is_deleted_or_a_failback_begins(
     };
     let delete = |cluster: &mut Cluster, name: &str| {
         let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
-        let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true);
+        let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true, &mut |_| true);
         outcome(cluster.run(decision).responses[0].error_code, None).0
     };
     let mut cluster = Cluster::with_brokers(&[1]);

@@ -10,7 +10,7 @@ use crate::support::{Cluster, directory, topic};
 
 fn delete(cluster: &mut Cluster, topic_names: Vec<String>) {
     let request = DeleteTopicsRequest { topic_names, ..Default::default() };
-    let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true);
+    let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true, &mut |_| true);
     assert!(cluster.run(decision).responses.iter().all(|it| it.error_code == 0));
 }
 

@@ -184,7 +184,8 @@ impl Walk {
         } else if let Some(name) = self.some_topic().filter(|_| self.cluster.image().topics.len() > 3) {
             let topics = vec![DeleteTopicState { name: Some(name), topic_id: Uuid::nil() }];
             let request = DeleteTopicsRequest { topics, ..Default::default() };
-            let decision = self.cluster.controller.view().delete_topics(&request, 6, &|_, _| true);
+            let decision =
+                self.cluster.controller.view().delete_topics(&request, 6, &|_, _| true, &mut |_| true);
             self.cluster.run(decision);
         }
     }
@@ -201,7 +202,7 @@ impl Walk {
         let request = CreateTopicsRequest { topics, ..Default::default() };
         let mut random = Seeded(self.random.next_u64());
         let mut context = CreateContext { access: &|_, _| true, forwarded: false, random: &mut random };
-        let decision = self.cluster.controller.view().create_topics(&request, &mut context);
+        let decision = self.cluster.controller.view().create_topics(&request, &mut context, &mut |_| true);
         self.cluster.append(decision);
         self.cluster.controller.deactivate();
         assert_eq!(self.cluster.image(), &committed);

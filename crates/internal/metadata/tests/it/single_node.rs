@@ -355,7 +355,7 @@ fn deletes_topics_by_name_and_by_id_with_their_configurations() {
         ],
         ..Default::default()
     };
-    let decision = cluster.controller.view().delete_topics(&request, 6, &|_, _| true);
+    let decision = cluster.controller.view().delete_topics(&request, 6, &|_, _| true, &mut |_| true);
     let response = cluster.run(decision);
     let mut outcome: Vec<_> =
         response.responses.iter().map(|r| (r.name.clone().unwrap_or_default(), r.error_code)).collect();
@@ -376,11 +376,11 @@ fn deletes_topics_by_name_and_by_id_with_their_configurations() {
     assert!(cluster.image().configs.of(&ConfigResource::topic("by-id")).is_none());
     let hidden = DeleteTopicsRequest { topics: vec![named("both")], ..Default::default() };
     let access = |action: TopicAction, _: &str| action == TopicAction::Describe;
-    let decision = cluster.controller.view().delete_topics(&hidden, 6, &access);
+    let decision = cluster.controller.view().delete_topics(&hidden, 6, &access, &mut |_| true);
     assert_eq!(decision.reply.responses[0].error_code, code(ErrorCode::TopicAuthorizationFailed));
     assert!(decision.records.is_empty());
     cluster.controller.settings_mut().delete_topic_enable = false;
-    let decision = cluster.controller.view().delete_topics(&hidden, 6, &|_, _| true);
+    let decision = cluster.controller.view().delete_topics(&hidden, 6, &|_, _| true, &mut |_| true);
     assert_eq!(decision.reply.responses[0].error_code, code(ErrorCode::TopicDeletionDisabled));
     cluster.check();
 }
@@ -396,7 +396,7 @@ fn partition_counts_only_grow() {
         let requested = CreatePartitionsTopic { name: "t".into(), count, assignments };
         let request = CreatePartitionsRequest { topics: vec![requested], ..Default::default() };
         let view = cluster.controller.view();
-        let decision = view.create_partitions(&request, &|_, _| true, &mut Seeded(3));
+        let decision = view.create_partitions(&request, &|_, _| true, &mut Seeded(3), &mut |_| true);
         let result = cluster.run(decision).results.remove(0);
         (
             result.error_code,
@@ -644,7 +644,7 @@ fn uncommitted_decisions_are_undone_when_leadership_is_lost() {
     let mut random = Seeded(9);
     let mut context =
         ottla_metadata::decide::CreateContext { access: &|_, _| true, forwarded: false, random: &mut random };
-    let decision = cluster.controller.view().create_topics(&request, &mut context);
+    let decision = cluster.controller.view().create_topics(&request, &mut context, &mut |_| true);
     cluster.append(decision);
     assert!(cluster.image().topics.by_name("lost").is_some(), "the next decision sees it");
     assert!(cluster.controller.committed_image().topics.by_name("lost").is_none());
@@ -671,13 +671,14 @@ fn the_remote_log_metadata_is_protected_while_a_topic_is_tiered() {
     assert_eq!(alter(&mut cluster, 2, NAME, &[("retention.ms", 0, Some("-1"))]).0, 0);
     let topics = vec![CreatePartitionsTopic { name: NAME.into(), count: 2, assignments: None }];
     let request = CreatePartitionsRequest { topics, ..Default::default() };
-    let decision = cluster.controller.view().create_partitions(&request, &|_, _| true, &mut Seeded(1));
+    let decision =
+        cluster.controller.view().create_partitions(&request, &|_, _| true, &mut Seeded(1), &mut |_| true);
     assert_eq!(cluster.run(decision).results[0].error_code, code(ErrorCode::PolicyViolation));
     for (name, error) in
         [(NAME, ErrorCode::PolicyViolation), ("orders", ErrorCode::None), (NAME, ErrorCode::None)]
     {
         let request = DeleteTopicsRequest { topic_names: vec![name.into()], ..Default::default() };
-        let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true);
+        let decision = cluster.controller.view().delete_topics(&request, 5, &|_, _| true, &mut |_| true);
         assert_eq!(cluster.run(decision).responses[0].error_code, code(error), "{name}");
     }
 }

@@ -187,7 +187,7 @@ impl Transcript {
     fn delete(&mut self, rest: &[&str]) -> String {
         let topics = vec![DeleteTopicState { name: Some(rest[0].to_owned()), topic_id: Uuid::nil() }];
         let request = DeleteTopicsRequest { topics, ..Default::default() };
-        let decision = self.cluster.controller.view().delete_topics(&request, 6, &|_, _| true);
+        let decision = self.cluster.controller.view().delete_topics(&request, 6, &|_, _| true, &mut |_| true);
         let result = self.cluster.run(decision).responses.remove(0);
         format_result(result.error_code, result.error_message.as_deref()) + "\n"
     }

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use ottla_base::uuid_text;
 use ottla_protocol::ErrorCode;
-use ottla_records::{Compression, uuid_text};
+use ottla_records::Compression;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -26,7 +27,6 @@ const RESERVED: u128 = 1;
 
 /// A PushTelemetry request.
 #[derive(Debug, Clone, Copy)]
-// Exhaustive: these are the fields of PushTelemetry, which has one version.
 pub struct Push<'a> {
     /// The client's instance id.
     pub id: Uuid,

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::uuid_text;
 use ottla_config::client_metrics::{match_pattern, matchers};
 use ottla_config::keys::client_metrics_key;
 use ottla_config::value::Value;
 use ottla_config::{ConfigError, Overrides};
 use ottla_pattern::JavaPattern;
 use ottla_records::crc::crc32c;
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 /// The prefix that selects every metric.
@@ -18,7 +18,6 @@ const MAX_INTERVAL_MS: i32 = 300_000;
 
 /// The attributes of a client other than its instance id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Exhaustive: KIP-714 defines the attributes that a subscription can match.
 pub struct ClientMetadata {
     /// The client id in the request header.
     pub client_id: Option<String>,
@@ -93,7 +92,6 @@ impl Subscription {
 
 /// The union of the subscriptions that match one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Subscribed {
     /// A hash of the subscription, which is the same on every broker.
     pub id: i32,

@@ -1,9 +1,9 @@
 //! Delivery of leadership changes, snapshots and committed batches to the listener, and completion of
 //! proposals.
 
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 use ottla_raft::{LeaderAndEpoch, SnapshotId};
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
 
 use super::{QuorumError, Replica};
 use crate::batches::{self, Decoded};

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use ottla_base::ids::Offset;
 use ottla_raft::RestoreError;
-use ottla_records::ids::Offset;
 
 use crate::batches::MetadataError;
 use crate::snapshots::SnapshotError;

@@ -13,13 +13,13 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ottla_base::ids::{LeaderEpoch, Offset, TimestampMs};
+use ottla_base::mutant;
 use ottla_log::LogDir;
 use ottla_raft::{
     Append, Body, Config, Effect, Election, EpochEnd, LeaderAndEpoch, Node, NotLeader, Notice, Proposed,
     ReadId, Request, RequestId, Response, SnapshotId,
 };
-use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
-use ottla_records::mutant;
 
 use crate::METADATA_DIRECTORY;
 use crate::batches::{self, Decoded};
@@ -109,7 +109,7 @@ pub struct Replica<L, T> {
     /// Notices that were logged, and when.
     logged_notices: HashMap<String, i64>,
     /// The peers that responded with INCONSISTENT_CLUSTER_ID.
-    strangers: BTreeSet<i32>,
+    inconsistent_cluster_id: BTreeSet<i32>,
     committed_file: CommittedFile,
     /// Whether the file exists that makes the node abstain after a restart.
     is_abstaining: bool,
@@ -160,7 +160,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             gaining: None,
             stopped: None,
             logged_notices: HashMap::new(),
-            strangers: BTreeSet::new(),
+            inconsistent_cluster_id: BTreeSet::new(),
         };
         replica.process_effects(now)?;
         Ok(replica)
@@ -202,7 +202,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             kraft_version: self.node.kraft_version(),
             is_voter: self.node.is_voter(),
             is_listed: self.node.voters().contains(&self.node.config().key()),
-            strangers: self.strangers.clone(),
+            inconsistent_cluster_id: self.inconsistent_cluster_id.clone(),
             rivals: self.node.rivals().cloned().collect(),
             misaddressed_voters: self.node.misaddressed_voters().clone(),
             awaited_voters: self.node.awaited_voters().collect(),
@@ -528,7 +528,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         if let Notice::UnexpectedError { peer, code } = notice
             && *code == ottla_raft::Fault::InconsistentClusterId.code()
         {
-            self.strangers.insert(*peer);
+            self.inconsistent_cluster_id.insert(*peer);
         }
         self.logged_notices.retain(|_, at| now.monotonic - *at < REPEAT_NOTICE_MS);
         if let Entry::Vacant(entry) = self.logged_notices.entry(notice.to_string()) {

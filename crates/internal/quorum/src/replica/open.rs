@@ -1,8 +1,8 @@
 //! Opens the files of a replica, and restores its state machine.
 
+use ottla_base::ids::TimestampMs;
 use ottla_log::LogDir;
 use ottla_raft::{Election, Node, Restored, SnapshotId};
-use ottla_records::ids::TimestampMs;
 use tracing::{error, warn};
 
 use super::{QuorumError, ReplicaConfig, Time};

@@ -11,8 +11,8 @@ mod writer;
 
 use std::path::{Path, PathBuf};
 
+use ottla_base::ids::TimestampMs;
 use ottla_raft::SnapshotId;
-use ottla_records::ids::TimestampMs;
 
 use crate::batches::MetadataError;
 

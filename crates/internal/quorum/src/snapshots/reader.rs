@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use ottla_base::ids::TimestampMs;
 use ottla_log::fs::{Disk, DiskFile, OpenMode};
 use ottla_raft::{Control, SnapshotContent};
 use ottla_records::batch::{BatchError, FRAME_SIZE, peek};
 use ottla_records::control::ControlRecord;
-use ottla_records::ids::TimestampMs;
 
 use crate::batches::{MetadataError, decode_first, from_record};
 use crate::snapshots::{SnapshotError, SnapshotHeader};

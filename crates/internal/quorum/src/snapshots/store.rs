@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_base::ids::{Offset, TimestampMs};
 use ottla_log::fs::{Disk, OpenMode};
 use ottla_raft::SnapshotId;
-use ottla_records::ids::{Offset, TimestampMs};
 
 use crate::snapshots::{SnapshotError, SnapshotReader, Stage, parse_file_name, path};
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use ottla_base::ids::{Offset, TimestampMs};
 use ottla_log::fs::{Disk, DiskFile, OpenMode};
 use ottla_raft::{SnapshotId, VoterSet};
 use ottla_records::control::{self, ControlRecord};
-use ottla_records::ids::{Offset, TimestampMs};
 
 use crate::batches::{build_data, version_record, voters_record};
 use crate::files;

@@ -20,8 +20,6 @@ use tokio::sync::mpsc;
 use crate::clients::{self, Signals};
 use options::Options;
 
-#[allow(deprecated)]
-pub use options::valid_bootstrap;
 pub use options::{BootstrapError, check_bootstrap};
 use reader::{Lines, Reader};
 

@@ -169,7 +169,6 @@ impl Options {
 
 /// An invalid list of bootstrap servers. The messages are Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[error("{}", self.message())]
 pub enum BootstrapError {
     /// The list is blank.
@@ -244,12 +243,6 @@ fn producer_properties(found: &ParsedOptions) -> Result<Properties, Stop> {
         }
     }
     Ok(properties)
-}
-
-/// Like [`check_bootstrap`], with the error as text.
-#[deprecated(note = "use `check_bootstrap`, which returns a typed error")]
-pub fn valid_bootstrap(list: &str) -> Result<(), &'static str> {
-    check_bootstrap(list).map_err(BootstrapError::message)
 }
 
 #[cfg(test)]

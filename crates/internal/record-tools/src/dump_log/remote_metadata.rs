@@ -1,6 +1,6 @@
 //! `--remote-log-metadata-decoder`: prints the records of `__remote_log_metadata` like their Java `toString`.
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 use ottla_tiering::{MetadataRecord, TopicIdPartition};
 
 use crate::record_json::{self, MetadataRecordError};
@@ -56,7 +56,6 @@ pub(super) fn show(value: &[u8]) -> Result<String, String> {
             delete.event_timestamp_ms,
             delete.broker_id,
         ),
-        _ => return Err(malformed()),
     })
 }
 

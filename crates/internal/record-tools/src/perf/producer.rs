@@ -7,13 +7,13 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ottla_base::random::splitmix64;
+use ottla_base::uuid_text;
 use ottla_cli::args::argparse::{Arg, Namespace, Parser};
 use ottla_cli::files;
 use ottla_cli::runtime::{self, Out, Stop};
 use ottla_client::{Producer, ProducerError, Properties, Sent, ToSend};
 use ottla_records::clock::now_ms;
-use ottla_records::random::splitmix64;
-use ottla_records::uuid_text;
 
 use super::stats::Stats;
 use super::throttle::Throttle;

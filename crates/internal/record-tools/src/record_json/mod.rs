@@ -18,10 +18,6 @@ pub struct CoordinatorRecord {
     pub value: Option<(i16, Json)>,
 }
 
-/// Deprecated name of [`CoordinatorRecord`].
-#[deprecated(note = "renamed to `CoordinatorRecord`")]
-pub type Coordinated = CoordinatorRecord;
-
 /// The failure to decode a coordinator record.
 #[derive(Debug, PartialEq, Eq)]
 pub enum CoordinatorError {
@@ -97,7 +93,6 @@ pub fn open_group_metadata(value: &mut Json) {
 
 /// The failure to decode a control record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ControlRecordError {
     /// No control record has this message name.
     #[error("no control record is called {0}")]
@@ -132,7 +127,6 @@ pub fn decode_control(name: &str, value: &[u8]) -> Result<Json, ControlRecordErr
 
 /// The failure to decode a metadata record. The messages are those of Kafka's `MetadataRecordSerde`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum MetadataRecordError {
     /// The named header field is truncated or is not a varint.
     #[error("Error while reading {0}")]
@@ -227,18 +221,6 @@ fn constant_name(name: &str) -> String {
         out.push(c.to_ascii_uppercase());
     }
     out
-}
-
-/// Like [`decode_control`], with the error as text.
-#[deprecated(note = "use `decode_control`, which returns a typed error")]
-pub fn control(name: &str, value: &[u8]) -> Result<Json, String> {
-    decode_control(name, value).map_err(|error| error.to_string())
-}
-
-/// Like [`decode_metadata`], with the error as text.
-#[deprecated(note = "use `decode_metadata`, which returns a typed error")]
-pub fn metadata(value: &[u8]) -> Result<Json, String> {
-    decode_metadata(value).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 
 use std::error::Error;
 
+use ottla_base::uuid_text;
 use ottla_protocol::schema::{Decoded, Visitor, Walk};
 use ottla_protocol::wire::{DecodeError, Reader};
-use ottla_records::uuid_text;
 
 use super::schema::{Field, Message};
 use super::value::Json;

@@ -31,7 +31,6 @@ impl Default for Position {
 
 /// The topic and its partition 0, as the node's metadata shows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Topic {
     /// The topic's ID.
     pub id: Uuid,
@@ -63,7 +62,6 @@ impl Topic {
 
 /// The replica that a request goes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Route {
     /// The topic's ID.
     pub topic_id: Uuid,
@@ -75,7 +73,6 @@ pub struct Route {
 
 /// A summary of a [`Decision`](crate::Decision) that has records. The caller keeps the decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Proposal {
     /// The position of the copy that it was made on.
     pub position: Position,
@@ -98,7 +95,6 @@ impl Proposal {
 /// Why a request fails.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct Failure {
     /// The error code of the REST API.
     pub code: u32,
@@ -151,7 +147,6 @@ pub enum Event {
 /// An operation that the caller runs. Besides the replies named here, any may end with [`Reply::Failed`] or
 /// [`Reply::Refused`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-// Exhaustive: a caller that ignored a call would stall the protocol.
 pub enum Call {
     /// Fetch as a consumer: [`Reply::Fetched`], [`Reply::Diverged`] or [`Reply::OutOfRange`].
     Fetch {
@@ -185,7 +180,6 @@ pub enum Call {
 
 /// The result of a [`Call`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reply {
     /// The call succeeded.
     Done,

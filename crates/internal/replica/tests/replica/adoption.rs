@@ -25,7 +25,7 @@ fn restarted() -> Member {
     replicate(&mut two, 8, 0);
     let uploaded = two.replica.log_mut().unwrap();
     uploaded.roll(0).unwrap();
-    Arc::make_mut(&mut one.config).remote.enabled = true;
+    Arc::make_mut(&mut one.config).remote_storage = true;
     one.replica.log_mut().unwrap().restart_after(&uploaded.prefix(2, 0).unwrap(), 0, 0).unwrap();
     one
 }
@@ -98,7 +98,7 @@ fn a_follower_without_leader_epochs_or_local_records_starts_over_unless_it_is_el
 fn an_empty_leader_needs_the_store_only_if_its_log_may_replace_a_lost_one() {
     for (first_epoch, hold) in [(0, TierHold::Writes), (1, TierHold::All)] {
         let [mut one, ..] = three();
-        Arc::make_mut(&mut one.config).remote.enabled = true;
+        Arc::make_mut(&mut one.config).remote_storage = true;
         one.follow(2, first_epoch);
         one.lead(2, &[1]);
         one.replica.begin_tier_hold(Some(&RemoteLog::default()), &one.node);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_import::{ImportState, Phase};
 use ottla_log::LogConfig;
 use ottla_records::builder::{BatchBuilder, NewRecord};
@@ -50,7 +50,7 @@ fn a_new_follower_reaches_the_log_end_and_joins_the_isr() {
 fn a_tiered_log_is_repaired_only_after_its_hold() {
     let [mut one, ..] = three();
     truncated(&mut one, 5);
-    Arc::make_mut(&mut one.config).remote.enabled = true;
+    Arc::make_mut(&mut one.config).remote_storage = true;
     one.lead(2, &[1]);
     one.replica.begin_tier_hold(None, &one.node);
     one.replica.maintain(&one.node, |_| ());
@@ -65,7 +65,7 @@ fn an_import_keeps_the_next_offset_for_its_source() {
     let [mut one, ..] = three();
     truncated(&mut one, 5);
     let state = ImportState::new(Phase::Copying, "mirror.dr", Uuid::from_u128(5));
-    one.config = Arc::new(TopicRules::clone(&one.config).with_import(Some(state)));
+    one.config = Arc::new(TopicConfig::clone(&one.config).with_import(Some(state)));
     one.lead(2, &[1]);
     one.replica.maintain(&one.node, |_| ());
     assert_eq!(one.end(), 5);

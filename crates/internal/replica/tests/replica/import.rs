@@ -5,7 +5,7 @@ mod missed_release;
 
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_import::command::{Command, Report, Request, Verdict};
 use ottla_import::{EPOCH_JUMP, ImportState, PartitionPoint, Phase};
 use ottla_log::ReadUpTo;
@@ -46,7 +46,7 @@ impl Cluster {
         self.leader = leader;
         for (at, member) in self.members.iter_mut().enumerate() {
             let state = phase.map(|phase| ImportState::new(phase, OWNER, Uuid::from_u128(5)));
-            member.config = Arc::new(TopicRules::clone(&member.config).with_import(state));
+            member.config = Arc::new(TopicConfig::clone(&member.config).with_import(state));
             match at == leader {
                 true => member.lead(leader_epoch, &[1, 2, 3]),
                 false => member.follow(leader as i32 + 1, leader_epoch),
@@ -398,7 +398,7 @@ fn the_log_start_follows_the_source_past_the_end_and_into_a_batch() {
 #[test]
 fn a_compacted_topic_keeps_the_offsets_before_its_first_batch() {
     let mut cluster = Cluster::copying();
-    cluster.members.iter_mut().for_each(|it| Arc::make_mut(&mut it.config).config.cleanup.compact = true);
+    cluster.members.iter_mut().for_each(|it| Arc::make_mut(&mut it.config).cleanup.compact = true);
     cluster.enter(Some(Phase::Copying), 0, COPYING);
     cluster.append(&[plain(500, 3)]).expect("appended");
     assert_eq!(cluster.sync_all(), (0, 502));
@@ -574,7 +574,7 @@ fn the_hold_rises_with_advance_and_ends_with_the_import() {
 #[test]
 fn flush_messages_applies_to_copied_batches() {
     let mut cluster = Cluster::copying();
-    Arc::make_mut(&mut cluster.leader().config).config.flush_messages = 1;
+    Arc::make_mut(&mut cluster.leader().config).flush_messages = 1;
     cluster.enter(Some(Phase::Copying), 0, COPYING);
     let Member { replica, node, .. } = cluster.leader();
     let command = Command::Append { end_offset: 0, batches: vec![plain(0, 3).into()] };

@@ -198,7 +198,7 @@ fn an_empty_log_waits_for_current_metadata_and_keeps_its_end_if_it_can_be_electe
 fn deleting(isr: &[i32], min_insync_replicas: i32) -> [Member; 3] {
     let mut members = three();
     for member in &mut members {
-        member.config = Arc::new(TopicConfig { min_insync_replicas, ..TopicConfig::default() }.into());
+        member.config = Arc::new(TopicConfig { min_insync_replicas, ..TopicConfig::default() });
         member.replica.track_log_start(None);
     }
     let [one, two, three] = &mut members;
@@ -290,7 +290,7 @@ fn a_lost_checkpoint_is_written_again_at_once() {
 fn expired_before_upload() -> Member {
     let [mut one, ..] = three();
     let config = Arc::make_mut(&mut one.config);
-    (config.remote.enabled, config.config.retention_bytes) = (true, 0);
+    (config.remote_storage, config.retention_bytes) = (true, 0);
     one.replica.track_log_start(None);
     one.lead(1, &[1]);
     one.append_many(1, 10);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use ottla_config::TopicConfig;
 use ottla_config::topic::Cleanup;
-use ottla_config::{TopicConfig, TopicRules};
 use ottla_records::builder::{BatchBuilder, NewRecord};
 use ottla_replica::{Checkpoints, log_config};
 
@@ -21,7 +21,7 @@ fn replicate(member: &mut Member, offsets: &[i64]) {
 fn copying(second: &[i64]) -> [Member; 3] {
     let [mut one, mut two, mut three] = three().map(|mut member| {
         let cleanup = Cleanup { compact: true, delete: false };
-        member.config = Arc::new(TopicRules::from(TopicConfig { cleanup, ..TopicConfig::default() }));
+        member.config = Arc::new(TopicConfig { cleanup, ..TopicConfig::default() });
         member.replica.log_mut().unwrap().set_config(log_config(&member.config, 86_400_000).into());
         member
     });

@@ -64,8 +64,8 @@ fn follower_honours_flush_messages_before_its_next_fetch() {
     two.fetch(&mut one).unwrap();
     let recovery_point = |member: &Member| member.replica.log().unwrap().recovery_point();
     assert_eq!(recovery_point(&two), 0, "nobody asked for a flush");
-    let config = TopicConfig { flush_messages: 1, ..two.config.config.clone() };
-    two.replica.configure(Arc::new(config.into()), &two.node);
+    let config = TopicConfig { flush_messages: 1, ..(*two.config).clone() };
+    two.replica.configure(Arc::new(config), &two.node);
     one.append(1, "second");
     two.fetch(&mut one).unwrap();
     assert_eq!(recovery_point(&two), two.end());

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_log::{DirOptions, Error, Log, LogDir, OpenOptions, PartitionDir};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord};
@@ -100,11 +100,11 @@ impl Host for Node {
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) replica: Replica,
-    pub(crate) config: Arc<TopicRules>,
+    pub(crate) config: Arc<TopicConfig>,
     _path: TempDir,
 }
 
-fn open(path: &Path, config: &Arc<TopicRules>) -> Replica {
+fn open(path: &Path, config: &Arc<TopicConfig>) -> Replica {
     let dir = LogDir::open(path, DirOptions::default()).expect("a directory");
     let options = OpenOptions::new(Arc::new(log_config(config, 86_400_000)), 0, true);
     let log = Log::create(&dir, &PartitionDir::current("t", 0), None, &options);
@@ -113,7 +113,7 @@ fn open(path: &Path, config: &Arc<TopicRules>) -> Replica {
 
 /// Returns replicas 1, 2 and 3, with no leader.
 pub(crate) fn three() -> [Member; 3] {
-    let config = Arc::new(TopicRules::default());
+    let config = Arc::new(TopicConfig::default());
     [1, 2, 3].map(|id| {
         let path = tempfile::tempdir().expect("a directory");
         let replica = open(path.path(), &config);
@@ -208,6 +208,6 @@ impl Member {
     }
 
     pub(crate) fn effects(&mut self) -> Effects {
-        self.replica.take_effects()
+        self.replica.take_effects().0
     }
 }

@@ -259,11 +259,3 @@ impl Follower {
         self.high_watermark = self.high_watermark.max(self.log.start);
     }
 }
-
-/// Deprecated name of [`FetchResult`].
-#[deprecated(note = "renamed to `FetchResult`")]
-pub use self::FetchResult as FetchAnswer;
-
-/// Deprecated name of [`FetchResult`].
-#[deprecated(note = "renamed to `FetchResult`")]
-pub type Answer = FetchResult;

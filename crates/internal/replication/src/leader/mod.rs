@@ -240,19 +240,3 @@ impl Leader {
         self.settings.min_insync_replicas.min(self.replicas.len())
     }
 }
-
-/// Deprecated name of [`AlterPartitionResult`].
-#[deprecated(note = "renamed to `AlterPartitionResult`")]
-pub use self::AlterPartitionResult as AlterPartitionAnswer;
-
-/// Deprecated name of [`AlterIsrError`].
-#[deprecated(note = "renamed to `AlterIsrError`")]
-pub use self::AlterIsrError as Refusal;
-
-/// Deprecated name of [`FetchRejection`].
-#[deprecated(note = "renamed to `FetchRejection`")]
-pub use self::FetchRejection as FetchRefused;
-
-/// Deprecated name of [`AlterPartitionResult`].
-#[deprecated(note = "renamed to `AlterPartitionResult`")]
-pub type Answer = AlterPartitionResult;

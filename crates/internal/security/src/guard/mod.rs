@@ -98,7 +98,6 @@ fn take_denied<T>(all: &mut Vec<T>, topic_error: impl Fn(&T) -> Option<i16>) -> 
 pub type ResponseFilter = Box<dyn FnOnce(Bytes, &dyn Topics) -> Result<Vec<u8>, GuardError> + Send>;
 
 /// The outcome of authorizing a request, which the caller must act on.
-// Exhaustive: a caller that ignored a new outcome could skip a denial.
 pub enum AuthorizationResult {
     /// Pass the request to the handler unchanged.
     Allowed,
@@ -314,53 +313,6 @@ pub fn authorize(context: RequestContext<'_>, access: &Access) -> Result<Authori
         ReadShareGroupStateSummary => check_decoded(context, access, shares::summarize_state),
     }
 }
-
-/// Deprecated alias of [`RequestContext`].
-#[deprecated(note = "renamed to `RequestContext`")]
-pub type Asked<'a> = RequestContext<'a>;
-
-/// Like [`AuthorizationResult`], with a filter that is not `Send`.
-#[deprecated(note = "use `AuthorizationResult`")]
-#[allow(deprecated)]
-pub enum Verdict {
-    /// See [`AuthorizationResult::Allowed`].
-    Allowed,
-    /// See [`AuthorizationResult::Partly`].
-    Partly(Option<Vec<u8>>, Complete),
-    /// See [`AuthorizationResult::Changed`].
-    Changed(Vec<u8>),
-    /// See [`AuthorizationResult::Denied`].
-    Denied(Vec<u8>),
-    /// See [`AuthorizationResult::Closed`].
-    Closed,
-}
-
-/// Like [`ResponseFilter`], but not `Send`.
-#[deprecated(note = "use `ResponseFilter`")]
-pub type Complete = Box<dyn FnOnce(Bytes) -> Result<Vec<u8>, GuardError>>;
-
-/// Like [`authorize`], but returns a [`Verdict`].
-///
-/// # Errors
-/// As [`authorize`].
-#[deprecated(note = "use `authorize`")]
-#[allow(deprecated)]
-pub fn check(context: RequestContext<'_>, access: &Access) -> Result<Verdict, GuardError> {
-    Ok(match authorize(context, access)? {
-        AuthorizationResult::Allowed => Verdict::Allowed,
-        AuthorizationResult::Partly(body, filter) => {
-            let topics = context.topics.clone();
-            Verdict::Partly(body, Box::new(move |response| filter(response, &*topics)))
-        }
-        AuthorizationResult::Changed(body) => Verdict::Changed(body),
-        AuthorizationResult::Denied(body) => Verdict::Denied(body),
-        AuthorizationResult::Closed => Verdict::Closed,
-    })
-}
-
-/// Deprecated alias of [`ProduceAuthorizationCache`].
-#[deprecated(note = "renamed to `ProduceAuthorizationCache`")]
-pub type WritePermits = ProduceAuthorizationCache;
 
 #[cfg(test)]
 mod tests;

@@ -16,13 +16,8 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::{AuthenticationError, Identity, SaslMechanism, Users, oauthbearer, plain, scram};
 
-mod released;
-
-pub use released::{SaslServerContext, SaslStep};
-
 /// The listener's SASL configuration, credentials, randomness and time, supplied for each step.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct ListenerContext<'a> {
     /// The enabled mechanisms, each with its `connections.max.reauth.ms`. 0 means no limit.
     pub mechanisms: &'a [(SaslMechanism, i64)],
@@ -52,7 +47,6 @@ impl<'a> ListenerContext<'a> {
 
 /// The action that the caller must take after [`Authenticator::step`].
 #[derive(Debug, PartialEq, Eq)]
-// Exhaustive: the caller must act on every step, so a new one could not be ignored.
 pub enum AuthenticatorStep {
     /// The frame is an ApiVersions request. Respond as usual, then call [`Authenticator::api_versions_sent`].
     Versions,
@@ -437,14 +431,6 @@ impl Authenticator {
         }
     }
 }
-
-/// Deprecated alias of [`SaslStep`].
-#[deprecated(note = "renamed to `SaslStep`")]
-pub use self::SaslStep as Reaction;
-
-/// Deprecated alias of [`SaslServerContext`].
-#[deprecated(note = "renamed to `SaslServerContext`")]
-pub type Surroundings<'a> = SaslServerContext<'a>;
 
 #[cfg(test)]
 mod tests;

@@ -1,14 +1,12 @@
-//! The SASL mechanisms, as a type that can grow.
+//! The SASL mechanisms.
 
 use std::fmt;
 
-use super::Mechanism;
 use super::scram::Hash;
 use crate::jaas;
 
 /// A supported SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum SaslMechanism {
     /// PLAIN (RFC 4616). It sends the password in clear text, so use it only over TLS.
     Plain,
@@ -68,16 +66,6 @@ impl SaslMechanism {
             SaslMechanism::Plain | SaslMechanism::Scram(_) | SaslMechanism::OAuthBearer => false,
             #[cfg(feature = "kerberos")]
             SaslMechanism::Gssapi => true,
-        }
-    }
-}
-
-impl From<Mechanism> for SaslMechanism {
-    fn from(mechanism: Mechanism) -> SaslMechanism {
-        match mechanism {
-            Mechanism::Plain => SaslMechanism::Plain,
-            Mechanism::Scram(hash) => SaslMechanism::Scram(hash),
-            Mechanism::OAuthBearer => SaslMechanism::OAuthBearer,
         }
     }
 }

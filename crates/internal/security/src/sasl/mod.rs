@@ -6,55 +6,10 @@ pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
 
-use std::fmt;
-
 use thiserror::Error;
 
 pub use mechanism::SaslMechanism;
 use scram::Hash;
-
-/// A SASL mechanism with passwords or tokens. Its successor [`SaslMechanism`] also has GSSAPI.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Mechanism {
-    /// PLAIN (RFC 4616). It sends the password in clear text, so use it only over TLS.
-    Plain,
-    /// SCRAM (RFC 5802). It proves knowledge of the password without sending it.
-    Scram(Hash),
-    /// OAUTHBEARER (RFC 7628): a bearer token from an identity provider.
-    OAuthBearer,
-}
-
-impl Mechanism {
-    /// All mechanisms of this type.
-    pub const ALL: [Mechanism; 4] = [
-        Mechanism::Plain,
-        Mechanism::Scram(Hash::Sha256),
-        Mechanism::Scram(Hash::Sha512),
-        Mechanism::OAuthBearer,
-    ];
-
-    /// Returns the mechanism's registered name.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Mechanism::Plain => "PLAIN",
-            Mechanism::Scram(hash) => hash.mechanism(),
-            Mechanism::OAuthBearer => "OAUTHBEARER",
-        }
-    }
-
-    /// Returns the mechanism with this name, which is case-sensitive.
-    #[must_use]
-    pub fn of_name(name: &str) -> Option<Mechanism> {
-        Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name)
-    }
-}
-
-impl fmt::Display for Mechanism {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
 
 /// The identity that a client has authenticated as.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,7 +88,3 @@ pub enum AuthenticationError {
         kept: String,
     },
 }
-
-/// Deprecated alias of [`AuthenticationError`].
-#[deprecated(note = "renamed to `AuthenticationError`")]
-pub use self::AuthenticationError as Denied;

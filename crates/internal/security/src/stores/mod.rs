@@ -49,10 +49,6 @@ enum ReadError {
     Unsupported(String),
 }
 
-/// Deprecated alias of [`StoreFileVersions`].
-#[deprecated(note = "renamed to `StoreFileVersions`")]
-pub type Written = StoreFileVersions;
-
 #[cfg(test)]
 pub(crate) mod fixtures;
 #[cfg(test)]

@@ -51,7 +51,6 @@ struct ReloadState {
 
 /// The result of [`reload_revocation_lists`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct CrlReport {
     /// The values of `ottla.ssl.crl.location` whose lists have changed since the last call.
     pub loaded: Vec<String>,
@@ -291,7 +290,6 @@ fn of_issuer<'a>(lists: &'a [Arc<Crl>], issuer: &Certificate<'_>) -> impl Iterat
      verifies certificates, or remove the option",
     key = CRL_LOCATION
 )]
-#[non_exhaustive]
 pub struct RevocationOptionError(&'static str);
 
 /// Checks that a node with these JVM options loses no revocation checks. `options` are separated by white space or NUL, as in

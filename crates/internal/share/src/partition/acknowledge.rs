@@ -1,8 +1,8 @@
 //! Acknowledgements. Those in one request are applied atomically.
 
+use ottla_base::mutant;
 use ottla_coordinator::Token;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::mutant;
 
 use super::window::{NextState, State};
 use super::{DeadLetterCause, Effect, Settings, SharePartition, Write, discarded, released};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 use super::window::State;
 use super::{Settings, SharePartition};

@@ -25,9 +25,9 @@ mod window;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ottla_base::mutant;
 use ottla_coordinator::Token;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::mutant;
 
 use crate::state_batch::{DeliveryState, StateBatch};
 pub use acknowledge::Acknowledged;

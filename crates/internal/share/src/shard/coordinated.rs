@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_base::ids::Offset;
 use ottla_coordinator::{AppendId, CoordinatorShard, Effect, LogRecord, Moment, Timers};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::Offset;
 
 use super::{BackgroundTask, Config, Notice, PartitionState, Phase, Response, Shard};
 use crate::record::{Parsed, ReplayError, parse};
@@ -12,7 +12,7 @@ use crate::record::{Parsed, ReplayError, parse};
 impl CoordinatorShard for Shard {
     type Config = Config;
     type Response = Response;
-    type Errand = BackgroundTask;
+    type Task = BackgroundTask;
     type Notice = Notice;
     type ReplayError = ReplayError;
     const NAME: &str = "ShareCoordinator";
@@ -81,7 +81,7 @@ impl CoordinatorShard for Shard {
         self.effects.pop_front()
     }
 
-    fn holds(&self) -> String {
+    fn summary(&self) -> String {
         format!("{} share partitions", self.held.len())
     }
 }

@@ -1,8 +1,8 @@
 //! Append completion and periodic work: write timeouts, snapshots of cold partitions, and pruning.
 
-use ottla_coordinator::{AppendId, Effect, Moment, ShardOutput};
+use ottla_base::ids::Offset;
+use ottla_coordinator::{AppendId, Effect, Moment};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::Offset;
 
 use super::{BackgroundTask, Notice, PartitionState, Phase, Shard, Timer};
 
@@ -86,7 +86,7 @@ impl Shard {
         let needed = self.held.values().map(|held| held.snapshot_at).min().flatten();
         if let Some(needed) = needed.filter(|needed| *needed > self.pruned) {
             self.pruned = needed;
-            self.effects.push_back(Effect::Say(ShardOutput::Errand(BackgroundTask::Prune(needed))));
+            self.effects.push_back(Effect::Task(BackgroundTask::Prune(needed)));
         }
     }
 

@@ -10,10 +10,10 @@ mod serve;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use ottla_coordinator::{Append, AppendId, Effect, Moment, Record, ShardOutput, Timers, Token};
+use ottla_base::ids::Offset;
+use ottla_coordinator::{Append, AppendId, Effect, Moment, Record, Timers, Token};
 use ottla_protocol::coordinator_records::share_snapshot_value::ShareSnapshotValue;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::Offset;
 use uuid::Uuid;
 
 use crate::key::SharePartitionKey;
@@ -234,11 +234,11 @@ impl Shard {
     }
 
     fn reply(&mut self, token: Token, response: Response) {
-        self.effects.push_back(Effect::Say(ShardOutput::Reply { token, response }));
+        self.effects.push_back(Effect::Reply { token, response });
     }
 
     fn notice(&mut self, notice: Notice) {
-        self.effects.push_back(Effect::Say(ShardOutput::Notice(notice)));
+        self.effects.push_back(Effect::Notice(notice));
     }
 
     /// Sends the response once all earlier appends are committed.

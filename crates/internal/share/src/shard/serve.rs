@@ -1,10 +1,10 @@
 //! The share coordinator's request handlers. Each request writes at most one record.
 
+use ottla_base::mutant;
 use ottla_coordinator::{Record, Token};
 use ottla_protocol::coordinator_records::share_snapshot_value::ShareSnapshotValue;
 use ottla_protocol::coordinator_records::share_update_value::ShareUpdateValue;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::mutant;
 
 use super::{PartitionState, Request, Shard, StoredState, Write};
 use crate::key::SharePartitionKey;

@@ -51,9 +51,9 @@ impl World {
                     }
                     self.shard.on_appended(now, append.id, outcome);
                 }
-                Effect::Say(ShardOutput::Reply { token, response }) => responses.push((token, response)),
-                Effect::Say(ShardOutput::Errand(task)) => self.background_tasks.push(task),
-                Effect::Say(ShardOutput::Notice(_)) => {}
+                Effect::Reply { token, response } => responses.push((token, response)),
+                Effect::Task(task) => self.background_tasks.push(task),
+                Effect::Notice(_) => {}
             }
         }
         responses

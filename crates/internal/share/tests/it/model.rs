@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::random::Random;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::random::Random;
 use ottla_share::{
     Acknowledged, AcquireLimits, AcquireMode, DeadLetters, DeliveryState, Effect, LogBatch, Settings,
     SharePartition, StateBatch, WriteState,

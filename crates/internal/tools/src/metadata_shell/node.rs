@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use ottla_admin::mirrors::shown_setting;
+use ottla_base::uuid_text;
 use ottla_cli::runtime::KAFKA_VERSION;
 use ottla_metadata::image::{ConfigResource, Image, QuotaEntity, Topic};
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::text;

@@ -1,8 +1,8 @@
 //! The contents of the shell's files, formatted like the `toString` of Kafka's classes.
 
 use ottla_base::sort::StableSort;
+use ottla_base::uuid_text;
 use ottla_metadata::image::{Acl, Broker, Controller, Partition, Provenance, ScramCredential, Token};
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {

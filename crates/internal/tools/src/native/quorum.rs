@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 use ottla_cli::config_file;
 use ottla_config::NodeConfig;
+use ottla_format::{DirectoryLocks, own_voter};
 use ottla_log::MetaProperties;
 use ottla_log::fs::RealDisk;
 use ottla_quorum::METADATA_DIRECTORY;
@@ -18,7 +19,6 @@ use ottla_raft::HostPort;
 use ottla_records::clock::now_ms;
 
 use super::{confirm, end};
-use crate::storage::{DirectoryLocks, own_voter};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 

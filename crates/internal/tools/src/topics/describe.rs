@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_admin::{Admin, ConfigEntry, Reassignment, Reassignments, all_ok};
 use ottla_base::sort::{CollectBTree, StableSort};
+use ottla_base::uuid_text;
 use ottla_cli::args::jopt::ParsedOptions;
 use ottla_cli::runtime::{Out, ToolException, java};
 use ottla_client::{Cluster, ClusterError, TopicPartition};
@@ -13,7 +14,6 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse};
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::{Failure, must_exist, named, written};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use ottla_base::ids::{ProducerId, TimestampMs};
 use ottla_coordinator::Moment;
 use ottla_coordinator::Timers;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::{ProducerId, TimestampMs};
 
 use super::{end, init};
 use crate::api::{Append, AppendId, Effect, MarkId, Notice, Record, Response, Token};
@@ -126,7 +126,7 @@ impl ShardContext {
             self.timers.set(Timer::Write(id), deadline);
         }
         self.writes.insert(id, Write { changes, then });
-        self.effects.push_back(Effect::Append(Append { id, records }));
+        self.effects.push_back(Effect::Append(Append { id, records, transaction: None }));
         id
     }
 

@@ -1,18 +1,18 @@
 //! The [`CoordinatorShard`] implementation of the transaction coordinator.
 
-use ottla_coordinator::{Append, CoordinatorShard, Effect, LogRecord, Moment, ShardOutput};
+use ottla_base::ids::{NO_SEQUENCE, Offset};
+use ottla_coordinator::{CoordinatorShard, Effect, LogRecord, Moment};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::ids::{NO_SEQUENCE, Offset};
 
 use super::Shard;
-use crate::api::{self, AppendId, Markers, Notice, Response};
+use crate::api::{AppendId, Markers, Notice, Response};
 use crate::config::Config;
 use crate::record::ReplayError;
 
 impl CoordinatorShard for Shard {
     type Config = Config;
     type Response = Response;
-    type Errand = Markers;
+    type Task = Markers;
     type Notice = Notice;
     type ReplayError = ReplayError;
     const NAME: &str = "TransactionCoordinator";
@@ -52,17 +52,10 @@ impl CoordinatorShard for Shard {
     }
 
     fn next_effect(&mut self) -> Option<Effect<Shard>> {
-        Some(match self.poll_effect()? {
-            api::Effect::Append(api::Append { id, records }) => {
-                Effect::Append(Append { id, records, transaction: None })
-            }
-            api::Effect::Mark(markers) => Effect::Say(ShardOutput::Errand(markers)),
-            api::Effect::Reply { token, response } => Effect::Say(ShardOutput::Reply { token, response }),
-            api::Effect::Notice(notice) => Effect::Say(ShardOutput::Notice(notice)),
-        })
+        self.context.effects.pop_front()
     }
 
-    fn holds(&self) -> String {
+    fn summary(&self) -> String {
         format!("{} transactional ids", self.size())
     }
 }

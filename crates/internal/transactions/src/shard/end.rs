@@ -1,11 +1,11 @@
 //! EndTxn. Before transaction version 2, many transactions share one producer epoch. From version 2 on, every
 //! commit or abort bumps the epoch, so a late or duplicate EndTxn can be recognized (KIP-890).
 
+use ottla_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
+use ottla_base::mutant;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
 use ottla_protocol::messages::end_txn_response::EndTxnResponse;
-use ottla_records::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
-use ottla_records::mutant;
 
 use super::context::Reply;
 use super::{Shard, TxnEntry};

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use ottla_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
-use ottla_records::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
 
 use super::context::{OnComplete, Reply};
 use super::{Shard, TxnEntry};

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_base::mutant;
+use ottla_coordinator::Moment;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::{Moment, mutant};
 
 use super::context::{OnComplete, Reply};
 use super::{Pending, Phase, Shard};
@@ -45,7 +46,7 @@ impl Shard {
             "TRANSACTIONS-9 markers of {id} for {partitions:?} in {txn:?}"
         );
         let sent = self.context.next_mark();
-        self.context.effects.push_back(Effect::Mark(Markers {
+        self.context.effects.push_back(Effect::Task(Markers {
             id: sent,
             transactional_id: id.clone(),
             producer_id: txn.producer_id,

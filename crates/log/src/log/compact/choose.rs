@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ottla_records::ids::Offset;
-use ottla_records::mutant;
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 
 use super::{
     Aborted, Compaction, CompactionCounts, CompactionRules, LastOfProducer, Log, OffsetMap, Outdated,

@@ -6,7 +6,7 @@
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// Two hash words and the offset plus one. A zero offset word marks an empty slot.
 type Slot = [u64; 3];

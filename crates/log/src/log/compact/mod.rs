@@ -29,8 +29,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use ottla_base::ids::{Offset, ProducerEpoch, ProducerId};
 use ottla_records::RecordFilter;
-use ottla_records::ids::{Offset, ProducerEpoch, ProducerId};
 
 use super::Log;
 use crate::config::LogConfig;

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// One bit for each offset, from the first dirty one on.
 #[derive(Debug, Default)]

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use ottla_base::ids::Offset;
 use ottla_records::Entry;
-use ottla_records::ids::Offset;
 
 use super::Compaction;
 use super::pending::{Files, Synced};

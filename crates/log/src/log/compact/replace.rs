@@ -11,7 +11,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::output::{UNFINISHED, files_of};
 use super::{Log, Rewritten};

@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
 use ottla_records::builder::empty_batch;
 use ottla_records::compact::DeleteHorizon;
-use ottla_records::ids::Offset;
-use ottla_records::{Batch, Entry, EntryError, FilterResult, Record, mutant};
+use ottla_records::{Batch, Entry, EntryError, FilterResult, Record};
 
 use super::output::Output;
 use super::transactions::{Marker, Transactions};

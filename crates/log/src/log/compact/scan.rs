@@ -1,7 +1,8 @@
 //! The first pass: builds the offset map for the dirty range (Kafka: `Cleaner.buildOffsetMap`).
 
-use ottla_records::ids::Offset;
-use ottla_records::{Entry, mutant};
+use ottla_base::ids::Offset;
+use ottla_base::mutant;
+use ottla_records::Entry;
 
 use super::map::Key;
 use super::skip_ranges::{SkipRange, SkipRanges};

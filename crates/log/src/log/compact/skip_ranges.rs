@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::Outdated;
 

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use ottla_records::ids::{Offset, ProducerId};
+use ottla_base::ids::{Offset, ProducerId};
 use ottla_records::{Batch, ControlRecord};
 
 use crate::index::AbortedTxn;

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use ottla_base::ids::{NO_TIMESTAMP, Offset, TimestampMs};
 use ottla_records::crc::crc32c;
 use ottla_records::gaps;
-use ottla_records::ids::{NO_TIMESTAMP, Offset, TimestampMs};
 
 use super::Log;
 use super::scan::{Medium, Scan, ValidBatch, is_bad_sector};

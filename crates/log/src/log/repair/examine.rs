@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 use super::scan::{Medium, Scan, ValidBatch};
 use crate::dir::LogDir;

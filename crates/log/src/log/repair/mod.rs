@@ -20,7 +20,7 @@ mod scan;
 
 use std::path::{Path, PathBuf};
 
-use ottla_records::ids::Offset;
+use ottla_base::ids::Offset;
 
 pub use check::{CheckedSegment, SegmentCheck};
 pub use examine::Examination;

@@ -7,8 +7,8 @@ use std::io::IoSlice;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_records::Entry;
-use ottla_records::ids::{LeaderEpoch, Offset};
 
 use super::Log;
 use super::scan::is_bad_sector;

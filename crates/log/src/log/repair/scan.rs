@@ -7,9 +7,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_base::ids::Offset;
 use ottla_records::Entry;
 use ottla_records::batch::{FRAME_SIZE, peek};
-use ottla_records::ids::Offset;
 
 use crate::epochs::EpochEntry;
 use crate::error::Error;

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use super::*;
 use crate::dir::ClosedLog;
 use crate::fs::{DirEntry, DiskFile, LockError, LockGuard, OpenMode, RealDisk, Stamp, Stat};
+use crate::log::open::Kind;
 
 /// The real disk, with a record of the calls made to it.
 #[derive(Debug, Default)]
@@ -135,7 +136,7 @@ fn summary_restores_a_log_and_skips_the_files_of_an_idle_one() {
         let expected = shown(&looked);
         drop(looked);
         temp_dir.disk.calls();
-        let known = Log::open_closed(&dir, &name(topic), &options(), &closed)
+        let known = Log::open_closed(&dir, &name(topic), &options(), &closed, Kind::Local)
             .unwrap()
             .expect("the log has a summary");
         let calls = temp_dir.disk.calls();
@@ -149,7 +150,7 @@ fn summary_restores_a_log_and_skips_the_files_of_an_idle_one() {
         assert_eq!(shown(&known), expected, "{topic}");
     }
     // It behaves like a fully loaded log: epochs with records reach the checkpoint.
-    let mut log = Log::open_closed(&dir, &name("idle"), &options(), &closed).unwrap().unwrap();
+    let mut log = Log::open_closed(&dir, &name("idle"), &options(), &closed, Kind::Local).unwrap().unwrap();
     log.begin_epoch(6);
     fill(&mut log, 2, 3);
     stop(&dir, vec![log]);
@@ -164,10 +165,11 @@ fn changed_log_is_loaded_from_its_files() {
     idle_and_full(&temp_dir);
     let dir = temp_dir.dir();
     let closed = dir.closed_logs().expect("the summaries exist");
-    let is_known = |topic| Log::open_closed(&dir, &name(topic), &options(), &closed).unwrap().is_some();
+    let is_known =
+        |topic| Log::open_closed(&dir, &name(topic), &options(), &closed, Kind::Local).unwrap().is_some();
     assert!(is_known("idle") && is_known("full") && !is_known("other"));
     let unclean = OpenOptions { clean: false, ..options() };
-    assert!(Log::open_closed(&dir, &name("idle"), &unclean, &closed).unwrap().is_none());
+    assert!(Log::open_closed(&dir, &name("idle"), &unclean, &closed, Kind::Local).unwrap().is_none());
     // A missing file, and one with a different length.
     std::fs::remove_file(temp_dir.path("idle-0/00000000000000000000.timeindex")).unwrap();
     assert!(!is_known("idle"));
@@ -210,7 +212,7 @@ fn log_with_deleted_files_has_no_summary() {
     }
     let dir = temp_dir.dir();
     let closed = dir.closed_logs().expect("the file is there");
-    assert!(Log::open_closed(&dir, &name("t"), &options(), &closed).unwrap().is_none());
+    assert!(Log::open_closed(&dir, &name("t"), &options(), &closed, Kind::Local).unwrap().is_none());
     Log::open(&dir, &name("t"), &options()).unwrap();
     let left = std::fs::read_dir(temp_dir.path("t-0")).unwrap().map(|entry| entry.unwrap().file_name());
     assert!(left.into_iter().all(|name| !name.to_string_lossy().ends_with(".deleted")), "they are removed");
@@ -232,7 +234,7 @@ fn summary_with_invalid_segments_is_ignored() {
         dir.mark_clean_shutdown(1).unwrap();
         dir.write_closed_logs(vec![closed]).unwrap();
         let closed = dir.closed_logs().expect("the file is there");
-        let opened = Log::open_closed(&dir, &name("t"), &options(), &closed).unwrap();
+        let opened = Log::open_closed(&dir, &name("t"), &options(), &closed, Kind::Local).unwrap();
         assert_eq!(opened.is_some(), is_known);
     }
 }
@@ -248,8 +250,9 @@ fn a_saved_epoch_without_records_does_not_claim_those_that_follow_a_restart() {
     stop(&dir, vec![log]);
     drop(dir);
     let dir = temp_dir.dir();
-    let mut log =
-        Log::open_closed(&dir, &name("t"), &options(), &dir.closed_logs().unwrap()).unwrap().unwrap();
+    let mut log = Log::open_closed(&dir, &name("t"), &options(), &dir.closed_logs().unwrap(), Kind::Local)
+        .unwrap()
+        .unwrap();
     log.append_as_follower(NOW, 6, &build(BatchBuilder::new(1).leader_epoch(0), 1, NOW)).unwrap();
     stop(&dir, vec![log]);
     let (log, _) = Log::open(&dir, &name("t"), &options()).unwrap();

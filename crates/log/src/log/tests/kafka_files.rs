@@ -128,7 +128,7 @@ fn log_closed_by_kafka_is_readable() {
     let entries = |epoch, start_offset| EpochEntry { epoch, start_offset };
     // Epoch 2 has begun at the log end and has no record.
     assert_eq!(log.epochs(), [entries(0, 0)]);
-    let id = ottla_records::uuid_text::encode(&log.topic_id().unwrap());
+    let id = ottla_base::uuid_text::encode(&log.topic_id().unwrap());
     assert!(std::str::from_utf8(&bench.file("partition.metadata")).unwrap().ends_with(&id));
 }
 

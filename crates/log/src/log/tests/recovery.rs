@@ -67,7 +67,7 @@ fn a_torn_tail_is_cut_off_at_every_length() {
         assert_eq!(log.log_end(), records_left as i64, "{len} bytes");
         assert_eq!(records(&log, 0), all[..records_left]);
         let cut = report.repairs.iter().find_map(|repair| match repair {
-            Repair::CutOff { bytes, .. } => Some(*bytes as usize),
+            Repair::Truncated { bytes, .. } => Some(*bytes as usize),
             _ => None,
         });
         let surplus = len % batch(5, NOW).len();
@@ -260,7 +260,7 @@ fn log_without_files_resumes_at_its_log_start_offset() {
     let (bench, _) = closed();
     let options = OpenOptions { log_start: 60, ..bench.options(true) };
     let (mut log, report) = bench.open_with(&options).unwrap();
-    assert_eq!(report.repairs, [Repair::StartedAnew { log_start: 60, log_end: 50 }]);
+    assert_eq!(report.repairs, [Repair::RestartedAtLogStart { log_start: 60, log_end: 50 }]);
     assert_eq!((log.log_start(), log.log_end()), (60, 60));
     fill(&mut log, 1, 5);
     assert_eq!(records(&log, 60).len(), 5);

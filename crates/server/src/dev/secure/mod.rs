@@ -13,9 +13,9 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use ottla_base::uuid_text;
 use ottla_config::Properties;
 use ottla_local_cluster::Topology;
-use ottla_records::uuid_text;
 
 pub(super) use admin::Admin;
 

@@ -132,7 +132,7 @@ fn metrics(port: u16) -> Result<()> {
         ("kafka_server_replicamanager_underreplicatedpartitions", 0.0),
         ("kafka_controller_kafkacontroller_activecontrollercount", 1.0),
         ("kafka_controller_kafkacontroller_globaltopiccount", 1.0),
-        ("kafka_server_raftmetrics_current_state{state=\"leader\"}", 1.0),
+        ("kafka_server_raftmetrics_current_state{current_state=\"leader\"}", 1.0),
         ("kafka_log_log_logendoffset{topic=\"letters\",partition=\"0\"}", 4.0),
         ("kafka_topic_partition_current_offset{topic=\"letters\",partition=\"0\"}", 4.0),
         ("kafka_cluster_partition_insyncreplicascount{topic=\"letters\",partition=\"0\"}", 1.0),

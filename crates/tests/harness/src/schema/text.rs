@@ -77,9 +77,6 @@ impl Type {
 #[derive(Clone, Debug)]
 pub struct Field {
     pub name: String,
-    /// The Rust name, if Kafka has renamed the field.
-    #[allow(dead_code)]
-    pub named: Option<String>,
     pub ty: Type,
     pub versions: Versions,
     /// The versions in which the field may be null ([`Versions::NONE`] when never).
@@ -94,8 +91,6 @@ pub struct Field {
     #[allow(dead_code)]
     pub map_key: bool,
     pub inflexible: bool,
-    /// Whether only the borrowed form has the field. The owned form writes the default.
-    pub view: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -151,7 +146,6 @@ fn field(field: &parser::FieldSchema, valid: Versions) -> Field {
     let (element, versions) = (Type::parse(field.kind), field.versions.clip(valid));
     Field {
         name: field.name.to_owned(),
-        named: field.flags.iter().find_map(|flag| flag.strip_prefix("named=")).map(str::to_owned),
         ty: if field.array { Type::Array(Box::new(element)) } else { element },
         versions,
         nullable: field.nullable.clip(versions),
@@ -161,6 +155,5 @@ fn field(field: &parser::FieldSchema, valid: Versions) -> Field {
         ignorable: field.flags.contains(&"ignorable"),
         map_key: field.flags.contains(&"key"),
         inflexible: field.flags.contains(&"inflexible"),
-        view: field.flags.contains(&"view"),
     }
 }

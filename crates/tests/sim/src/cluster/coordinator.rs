@@ -7,7 +7,7 @@ use ottla_coordinator::{CoordinatorShard, Journal, Moment, ShardDriver, Transact
 use ottla_groups::consumer::{ConsumerConfig, VisibleTopics};
 use ottla_groups::share::{ShareConfig, ShareRequest};
 use ottla_groups::streams::StreamsConfig;
-use ottla_groups::{Assign, BackgroundTask, Client, GroupResponse, Settings};
+use ottla_groups::{Assign, BackgroundTask, Client, Response, Settings};
 use ottla_log::VerificationGuard;
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -57,7 +57,7 @@ pub enum CoordinatorRequest {
 
 /// An output of a coordinator.
 pub enum CoordinatorOutput {
-    Group { token: u64, response: GroupResponse },
+    Group { token: u64, response: Response },
     Transaction { token: u64, response: ottla_transactions::Response },
     ShareState { token: u64, response: ottla_share::Response },
     Mark(Markers),
@@ -266,16 +266,14 @@ impl Coordinator {
         match self {
             Coordinator::Groups(driver) => {
                 let answer = |token, response| CoordinatorOutput::Group { token, response };
-                settle(driver, journal, now, answer, |errand| match errand {
+                settle(driver, journal, now, answer, |task| match task {
                     BackgroundTask::Assign(assign) => CoordinatorOutput::Assign(assign),
                     BackgroundTask::Resolve(resolve) => panic!("SIM: no group here asks for {resolve:?}"),
                 })
             }
             Coordinator::Shares(driver) => {
                 let answer = |token, response| CoordinatorOutput::ShareState { token, response };
-                settle(driver, journal, now, answer, |errand| {
-                    panic!("SIM: a run is too short for {errand:?}")
-                })
+                settle(driver, journal, now, answer, |task| panic!("SIM: a run is too short for {task:?}"))
             }
             Coordinator::Transactions(driver) => {
                 let answer = |token, response| CoordinatorOutput::Transaction { token, response };
@@ -290,13 +288,13 @@ fn settle<S: CoordinatorShard>(
     journal: Option<&mut PartitionJournal<'_, '_>>,
     now: Moment,
     answer: impl Fn(u64, S::Response) -> CoordinatorOutput,
-    errand: impl Fn(S::Errand) -> CoordinatorOutput,
+    task: impl Fn(S::Task) -> CoordinatorOutput,
 ) -> Vec<CoordinatorOutput> {
     let mut all = Vec::new();
     driver.process_effects(journal.map(|journal| journal as &mut dyn Journal), now, &mut |output| {
         all.push(match output {
             ottla_coordinator::ShardOutput::Reply { token, response } => answer(token, response),
-            ottla_coordinator::ShardOutput::Errand(what) => errand(what),
+            ottla_coordinator::ShardOutput::Task(what) => task(what),
             ottla_coordinator::ShardOutput::Notice(notice) => CoordinatorOutput::Notice(notice.to_string()),
         });
     });

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
-use ottla_config::TopicRules;
+use ottla_config::TopicConfig;
 use ottla_controller::{Backlog, MetadataLoader, QuorumController, QuorumListener, SnapshotRules};
 use ottla_log::fs::{Disk, Fault, SimDisk};
 use ottla_log::{CheckpointEntry, CheckpointKind, Compactor, DirKind, DirOptions, LogDir, Suspect};
@@ -123,9 +123,9 @@ pub struct Process {
     pub pipelines: Vec<Connection>,
     pub partitions: BTreeMap<Key, Partition>,
     /// The configuration of topics that are not compacted, and of those that are.
-    configs: [Arc<TopicRules>; 2],
+    configs: [Arc<TopicConfig>; 2],
     /// The configuration of the tiered topic. Metadata that is not current shows the topic without tiering.
-    tiered_config: Option<Arc<TopicRules>>,
+    tiered_config: Option<Arc<TopicConfig>>,
     /// Whether the metadata has reached this process's registration.
     pub has_current_metadata: bool,
     /// The compaction that is under way.
@@ -383,7 +383,7 @@ impl Process {
     }
 
     /// The configuration of a topic.
-    pub fn config(&self, plan: &Plan, topic: &str) -> Arc<TopicRules> {
+    pub fn config(&self, plan: &Plan, topic: &str) -> Arc<TopicConfig> {
         let tiered = self.tiered_config.as_ref().filter(|_| self.has_current_metadata);
         tiered.unwrap_or(&self.configs[usize::from(plan.compacted.contains(&topic))]).clone()
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ottla_config::TopicConfig;
 use ottla_config::topic::Cleanup;
-use ottla_config::{TopicConfig, TopicRules};
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, Slice, VerificationGuard};
 use ottla_metadata::image::Partition as Registered;
 use ottla_protocol::ErrorCode;
@@ -183,8 +183,8 @@ pub struct Partition {
 }
 
 /// Returns the config of compacted or of other topics.
-pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicRules> {
-    Arc::new(TopicRules::from(TopicConfig {
+pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicConfig> {
+    Arc::new(TopicConfig {
         segment_bytes: plan.segment_bytes as i32,
         index_interval_bytes: 500,
         retention_ms: plan.retention_ms,
@@ -195,11 +195,11 @@ pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicRules> {
         max_compaction_lag_ms: if compact { plan.most_lag_ms } else { i64::MAX },
         min_insync_replicas: plan.min_isr as i32,
         ..TopicConfig::default()
-    }))
+    })
 }
 
 impl Partition {
-    pub fn new(topic: Arc<str>, key: Key, log: Log, config: Arc<TopicRules>) -> Partition {
+    pub fn new(topic: Arc<str>, key: Key, log: Log, config: Arc<TopicConfig>) -> Partition {
         let opened_end = log.log_end();
         Partition {
             topic,
@@ -243,7 +243,7 @@ impl Partition {
 
     /// Takes the replica's effects, and queues events for the checker in [`Partition::news`].
     pub fn take_effects(&mut self, checkpoints: &CheckpointFiles) -> (Effects, Option<Change>) {
-        let (effects, change) = self.replica.take_effects_with_change();
+        let (effects, change) = self.replica.take_effects();
         let checkpoint = |kind| checkpoints.offset(kind, &self.topic, self.key.1).unwrap_or(0);
         let (recovery_point, durable) =
             (checkpoint(CheckpointKind::RecoveryPoint), self.log().recovery_point());

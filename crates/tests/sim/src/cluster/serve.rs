@@ -344,7 +344,10 @@ fn decide(turn: DecisionContext<'_>, kraft_version: i16, ask: NodeRequest) -> Op
         }
         NodeRequest::CreateTopics(request) => {
             let mut context = CreateContext { access: &|_, _| true, forwarded: false, random };
-            controller.view().create_topics(&request, &mut context).map(|_| NodeResponse::Administered)
+            controller
+                .view()
+                .create_topics(&request, &mut context, &mut |_| true)
+                .map(|_| NodeResponse::Administered)
         }
         NodeRequest::CreateAcls(request) => {
             controller.create_acls(&request, random).map(|_| NodeResponse::Administered)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ottla_coordinator::Moment;
 use ottla_groups::share::ShareResponse;
-use ottla_groups::{GroupResponse, Request};
+use ottla_groups::{Request, Response};
 use ottla_metadata::Delta;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -289,19 +289,16 @@ impl World {
                 }
                 CoordinatorOutput::Group { token, response } => {
                     let answer = match response {
-                        GroupResponse::Classic(response) => NodeResponse::Group(Box::new(response)),
-                        GroupResponse::ConsumerGroupHeartbeat(it) => {
-                            NodeResponse::ConsumerGroup(Box::new(it))
-                        }
-                        GroupResponse::StreamsGroupHeartbeat(it, missing) => {
+                        Response::ConsumerGroupHeartbeat(it) => NodeResponse::ConsumerGroup(Box::new(it)),
+                        Response::StreamsGroupHeartbeat(it, missing) => {
                             if !missing.is_empty() {
                                 let request = CreateTopicsRequest { topics: missing, ..Default::default() };
                                 self.administer(NodeRequest::CreateTopics(request));
                             }
                             NodeResponse::StreamsGroup(Box::new(it))
                         }
-                        GroupResponse::Share(response) => NodeResponse::ShareGroup(Box::new(response)),
-                        other => panic!("SIM: unexpected response {other:?}"),
+                        Response::Share(response) => NodeResponse::ShareGroup(Box::new(response)),
+                        response => NodeResponse::Group(Box::new(response)),
                     };
                     (token, answer)
                 }

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_base::ids::NO_SEQUENCE;
 use ottla_groups::{Marker, Request as GroupRequest, Response as GroupResponse};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use ottla_records::BatchHeader;
-use ottla_records::ids::NO_SEQUENCE;
 use ottla_transactions::{
     Markers, PartitionLeader, Producer, Response, Support, TopicPartition, marker_error,
 };

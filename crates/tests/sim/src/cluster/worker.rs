@@ -187,7 +187,7 @@ impl Worker {
             group_id: group_name(0),
             producer_id: self.id,
             producer_epoch: self.epoch,
-            generation_id: -1,
+            generation_id_or_member_epoch: -1,
             topics: vec![topic],
             ..Default::default()
         };

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_config::TopicConfig;
 use ottla_config::topic::Cleanup;
-use ottla_config::{TopicConfig, TopicRules};
 use ottla_import::PartitionId;
 use ottla_import::command::{Command, Report, Request, Verdict};
 use ottla_import::importer::Failure;
@@ -187,7 +187,7 @@ impl Process {
         &mut self,
         id: &PartitionId,
         topic_id: Uuid,
-        rules: &Arc<TopicRules>,
+        rules: &Arc<TopicConfig>,
         now_ms: i64,
     ) -> Result<(), Error> {
         let (is_held, found) =
@@ -258,7 +258,7 @@ impl Process {
                     min_insync_replicas: MIN_INSYNC_REPLICAS,
                     ..TopicConfig::default()
                 };
-                Arc::new(TopicRules::from(config).with_import(state))
+                Arc::new((config).with_import(state))
             });
             if !self.partitions.contains_key(&id) {
                 self.open(&id, topic.id, &rules, now_ms)?;
@@ -437,7 +437,7 @@ impl World {
         let result =
             act(partition, &NodeHost { own: node as i32 + 1, id, now_ms: self.now, image, checkpoints });
         let Partition { replica, proposal, waiting, in_flight_until, .. } = partition;
-        let effects = replica.take_effects();
+        let effects = replica.take_effects().0;
         *proposal = effects.proposal.or(proposal.take());
         if effects.asks_anew {
             *in_flight_until = 0;

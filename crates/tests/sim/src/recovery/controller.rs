@@ -148,14 +148,19 @@ impl Controller {
                 let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
                 let mut context =
                     CreateContext { access: &|_, _| true, forwarded: true, random: &mut self.random };
-                let decision = self.inner.view().create_topics(&request, &mut context);
+                let decision = self.inner.view().create_topics(&request, &mut context, &mut |_| true);
                 let response = self.commit(decision);
                 assert!(known(self.image()).is_some(), "SIM: the topic is not created: {response:?}");
             }
             Some((_, existing)) if existing < count => {
                 let topics = vec![CreatePartitionsTopic { name: name.to_owned(), count, assignments: None }];
                 let request = CreatePartitionsRequest { topics, ..CreatePartitionsRequest::default() };
-                let decision = self.inner.view().create_partitions(&request, &|_, _| true, &mut self.random);
+                let decision = self.inner.view().create_partitions(
+                    &request,
+                    &|_, _| true,
+                    &mut self.random,
+                    &mut |_| true,
+                );
                 self.commit(decision);
             }
             Some(_) => {}
@@ -177,7 +182,7 @@ impl Controller {
     pub fn delete(&mut self, topic_id: Uuid) {
         let topics = vec![DeleteTopicState { name: None, topic_id }];
         let request = DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() };
-        let decision = self.inner.view().delete_topics(&request, 6, &|_, _| true);
+        let decision = self.inner.view().delete_topics(&request, 6, &|_, _| true, &mut |_| true);
         self.commit(decision);
     }
 

@@ -8,11 +8,12 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use ottla_base::uuid_text;
 use ottla_import::mirror::failback::Failback;
 use ottla_import::mirror::records::Release;
 use ottla_import::mirror::{Group, Refusal};
 use ottla_import::{PartitionId, PartitionPoint, Point};
-use ottla_records::{BatchIter, uuid_text};
+use ottla_records::BatchIter;
 
 use super::clusters::{KILLED, Pair};
 use super::controller::OWNER;

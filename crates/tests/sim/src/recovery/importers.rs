@@ -280,7 +280,6 @@ impl World {
                 self.importers.offsets = Some(offsets);
                 Ok(())
             }
-            other => panic!("SIM: {other:?} is not simulated"),
         };
         self.transmit(|| Message::Response(ticket, result.clone().map(|()| Report::default())));
     }

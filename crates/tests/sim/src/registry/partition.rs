@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 use ottla_registry::Record;
 use ottla_registry::consistency::{Call, Event as Input, Position, Reply, Route, Topic};
 

@@ -370,11 +370,3 @@ impl Parser {
         self.args.iter().filter(|arg| arg.flags.is_empty())
     }
 }
-
-impl Parser {
-    /// Deprecated name of [`Parser::error_format`].
-    #[deprecated(note = "renamed to `error_format`")]
-    pub fn refusing(self, words: fn(&str) -> String) -> Parser {
-        self.error_format(words)
-    }
-}

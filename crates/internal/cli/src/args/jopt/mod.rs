@@ -222,11 +222,3 @@ impl Opt {
         format!("[{}]", self.names.join(", "))
     }
 }
-
-/// Deprecated name of [`ParsedOptions`].
-#[deprecated(note = "renamed to `ParsedOptions`")]
-pub type Found = ParsedOptions;
-
-/// Deprecated name of [`UsageError`].
-#[deprecated(note = "renamed to `UsageError`")]
-pub type Misuse = UsageError;

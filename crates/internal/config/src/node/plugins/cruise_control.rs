@@ -42,7 +42,6 @@ const KEYS: [&str; 11] = [
 
 /// The settings of Cruise Control's metrics reporter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CruiseControlConfig {
     /// The topic that the metrics are produced to.
     pub topic: String,
@@ -58,7 +57,6 @@ pub struct CruiseControlConfig {
 
 /// The settings with which the reporter creates its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MetricsTopic {
     /// The least number of partitions.
     pub partitions: i32,

@@ -25,7 +25,6 @@ use crate::value::{Value, java_trim, split_list};
 
 /// The settings of a plug-in's Kafka client. `Debug` omits the values.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PluginClient {
     /// The prefix that the keys have in the node's configuration.
     pub prefix: &'static str,

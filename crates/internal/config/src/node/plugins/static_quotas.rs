@@ -33,7 +33,6 @@ const KEYS: [&str; 11] =
 
 /// The settings of Strimzi's quota plug-in. Each quota is a total for all clients of one broker; `None` is unlimited.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct StaticQuotaConfig {
     /// Produced bytes per second.
     pub produce: Option<f64>,
@@ -49,7 +48,6 @@ pub struct StaticQuotaConfig {
 
 /// The check of all volumes in the cluster.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct StorageCheck {
     /// The free space at or below which a volume stops producers.
     pub limit: VolumeLimit,
@@ -65,7 +63,6 @@ pub struct StorageCheck {
 
 /// A least amount of free space.
 #[derive(Debug, Clone, Copy, PartialEq)]
-// Exhaustive: free space is either absolute or relative.
 pub enum VolumeLimit {
     /// In bytes.
     Bytes(u64),

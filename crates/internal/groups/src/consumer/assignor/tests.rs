@@ -1,6 +1,6 @@
 //! Tests the assignors on small groups and on randomly generated ones.
 
-use ottla_records::random::Random;
+use ottla_base::random::Random;
 
 use super::*;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_records::random::Random;
+use ottla_base::random::Random;
 use uuid::Uuid;
 
 use super::*;

@@ -3,7 +3,7 @@
 //!
 //! Members that never report task offsets get their tasks immediately, as in Apache Kafka 4.4.
 
-use ottla_records::mutant;
+use ottla_base::mutant;
 
 use super::{AssignmentBuilder, PreviousOwners, StreamsMember, Task};
 use crate::modern::is_within;

@@ -55,7 +55,7 @@ fn members_report_task_offsets() {
         ..heartbeat("m1", 3)
     };
     let reply = stage.send(&reported).unwrap().response;
-    assert_eq!((reply.task_offset_interval_ms, reply.acceptable_recovery_lag_offsets), (60_000, 10_000));
+    assert_eq!((reply.task_offset_interval_ms, reply.acceptable_recovery_lag), (60_000, 10_000));
     assert_eq!(stage.written(), "", "no record has it");
     let offsets = |stage: &Stage| {
         let member = stage.group.describe().members.remove(0);

@@ -1,8 +1,8 @@
 //! Clients join, leave, pause and lose responses at random. No task has two active owners or two owners in
 //! one process, and every task eventually has its active and standby owners.
 
+use ottla_base::random::Random;
 use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
-use ottla_records::random::Random;
 
 use super::*;
 

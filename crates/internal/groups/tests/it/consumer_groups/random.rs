@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_base::random::Random;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::random::Random;
 
 use crate::consumer_groups::stage::{Stage, heartbeat, join, owning};
 

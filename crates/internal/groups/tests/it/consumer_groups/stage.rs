@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_coordinator::{CoordinatorShard as _, Effect, ShardOutput};
+use ottla_coordinator::{CoordinatorShard as _, Effect};
 use ottla_groups::consumer::{Topic, Topics, VisibleTopics, topic_hash};
 use ottla_groups::{
-    Append, Assign, BackgroundTask, Client, CoordinatorMetadataImage, GroupResponse, LogRecord, Record,
-    Request, Response, Settings, Shard,
+    Append, Assign, BackgroundTask, Client, CoordinatorMetadataImage, LogRecord, Record, Request, Response,
+    Settings, Shard,
 };
 use ottla_protocol::consumer_protocol::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition,
@@ -132,7 +132,7 @@ impl Stage {
         self.shard.loaded(self.now_ms);
     }
 
-    fn settle(&mut self) -> Option<GroupResponse> {
+    fn settle(&mut self) -> Option<Response> {
         let mut reply = None;
         while let Some(effect) = self.shard.next_effect() {
             match effect {
@@ -144,15 +144,13 @@ impl Stage {
                     }
                     self.shard.appended(self.now_ms, id, outcome);
                 }
-                Effect::Say(ShardOutput::Reply { response, .. }) => reply = Some(response),
-                Effect::Say(ShardOutput::Errand(BackgroundTask::Resolve(resolve))) => {
+                Effect::Reply { response, .. } => reply = Some(response),
+                Effect::Task(BackgroundTask::Resolve(resolve)) => {
                     let found = resolve.run(self.now_ms);
                     self.shard.resolved(self.now_ms, &resolve.group, found);
                 }
-                Effect::Say(ShardOutput::Errand(BackgroundTask::Assign(assign))) => {
-                    self.background_tasks.push(assign)
-                }
-                Effect::Say(ShardOutput::Notice(_)) => {}
+                Effect::Task(BackgroundTask::Assign(assign)) => self.background_tasks.push(assign),
+                Effect::Notice(_) => {}
             }
         }
         reply
@@ -160,13 +158,13 @@ impl Stage {
 
     pub(crate) fn call(&mut self, request: Request) -> Option<Response> {
         self.shard.handle(self.now_ms, CLIENT, 1, request);
-        self.settle().map(classic)
+        self.settle()
     }
 
     pub(crate) fn send(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         self.shard.consumer_group_heartbeat(self.now_ms, CLIENT, 1, &request, VisibleTopics::default());
         match self.settle() {
-            Some(GroupResponse::ConsumerGroupHeartbeat(output)) => output,
+            Some(Response::ConsumerGroupHeartbeat(output)) => output,
             other => panic!("{other:?}"),
         }
     }
@@ -206,7 +204,7 @@ impl Stage {
         let mut reply = self.call(Request::JoinGroup { request, fresh: Uuid::from_u128(self.drawn) });
         if reply.is_none() {
             self.shard.tick(self.now_ms);
-            reply = self.settle().map(classic);
+            reply = self.settle();
         }
         match reply {
             Some(Response::JoinGroup(output)) => output,
@@ -264,13 +262,6 @@ impl Stage {
             Some(Response::Heartbeat(output)) => output.error_code,
             other => panic!("{other:?}"),
         }
-    }
-}
-
-fn classic(response: GroupResponse) -> Response {
-    match response {
-        GroupResponse::Classic(response) => response,
-        other => panic!("{other:?}"),
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use ottla_base::random::Random;
+use ottla_coordinator::CoordinatorShard as _;
 use ottla_groups::{Append, Config, Effect, Request, Response, Shard};
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::random::Random;
 
 use super::checks::Checks;
 use super::client::{Client, PARTITIONS, REBALANCE_MS, Stage};
@@ -215,7 +216,7 @@ impl World {
     }
 
     fn carry_out(&mut self) {
-        while let Some(effect) = self.shard.poll_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             show_effect(&effect).hash(&mut self.trace);
             match effect {
                 Effect::Reply { token, response } => self.reply(token, response),
@@ -228,7 +229,7 @@ impl World {
                     self.appends.push_back((at, append));
                     self.plan(at - self.now_ms, Event::Appended);
                 }
-                Effect::Notice(_) => {}
+                Effect::Notice(_) | Effect::Task(_) => {}
             }
         }
     }
@@ -313,7 +314,7 @@ impl World {
             let mut waiting = Vec::new();
             let request = offset_fetch(group, (0..i32::from(PARTITIONS)).collect(), false);
             self.shard.handle(self.now_ms, requester, 0, request);
-            while let Some(effect) = self.shard.poll_effect() {
+            while let Some(effect) = self.shard.next_effect() {
                 match effect {
                     Effect::Reply { token: 0, response: Response::OffsetFetch(response) } => {
                         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {

@@ -315,6 +315,7 @@ pub(crate) fn show_response(response: &Response) -> String {
             }
             line
         }
+        other => panic!("not the response of a classic group: {other:?}"),
     }
 }
 
@@ -344,6 +345,7 @@ pub(crate) fn check_encodable(response: &Response, api_version: i16) {
             m::delete_groups_response::DeleteGroupsResponse { results: results.clone(), ..Default::default() }
                 .to_vec(api_version)
         }
+        other => panic!("not the response of a classic group: {other:?}"),
     };
     encoded.unwrap_or_else(|e| panic!("{response:?} in version {api_version}: {e}"));
 }
@@ -371,5 +373,6 @@ pub(crate) fn show_effect(effect: &Effect) -> String {
         }
         Effect::Reply { response, .. } => show_response(response),
         Effect::Notice(notice) => format!("notice {notice}"),
+        Effect::Task(task) => panic!("a classic group has no background task: {task:?}"),
     }
 }

@@ -13,7 +13,6 @@ use crate::mirror::{Group, Offsets, Refusal, Reports, Topics};
 use crate::{PartitionId, TopicChange};
 
 /// One of the two clusters.
-// Exhaustive: there are two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     /// The mirror's former source, which the failback changes.

@@ -17,7 +17,6 @@ use crate::{DestinationTopic, PartitionId, PartitionPoint, Phase, Point, TopicPo
 const LATEST: &str = "--latest releases what was copied, but transactions may then be partial";
 
 /// The topics of one release.
-// Exhaustive: only `ottla-admin` and the simulator use this hidden module.
 #[derive(Debug, Clone, Default)]
 pub struct Scope {
     /// The copies that become writable.
@@ -70,7 +69,6 @@ impl Scope {
 }
 
 /// What a release would do now. The public `FailoverPlan` of `ottla-admin` describes the fields.
-// Exhaustive: only `ottla-admin` and the simulator use this hidden module.
 #[derive(Debug, Clone, Default)]
 pub struct ReleasePlan {
     pub topics: Vec<ReleasedTopic>,

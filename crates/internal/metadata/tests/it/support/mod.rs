@@ -323,7 +323,7 @@ impl Cluster {
     pub fn create_with(&mut self, request: CreateTopicsRequest) -> Vec<CreatableTopicResult> {
         let mut random = Seeded(self.random.next_u64());
         let mut context = CreateContext { access: &|_, _| true, forwarded: false, random: &mut random };
-        let decision = self.controller.view().create_topics(&request, &mut context);
+        let decision = self.controller.view().create_topics(&request, &mut context, &mut |_| true);
         self.run(decision).topics
     }
 

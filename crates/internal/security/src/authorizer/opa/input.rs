@@ -9,7 +9,6 @@ use crate::principal::Principal;
 
 /// The client and its request, as a policy sees them in `input.requestContext`.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct RequestInfo {
     /// The authenticated principal.
     pub principal: Principal,
@@ -106,7 +105,6 @@ impl Query {
 }
 
 /// The meaning of a response from OPA.
-// Exhaustive: a caller that ignored a new case could allow what the policy has not allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The policy allows or denies the action. A rule that is undefined denies it.

@@ -66,7 +66,6 @@ pub struct Query {
 /// A request needs more decisions than the node makes for one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("it needs more than {MAX_DECISIONS} decisions, or more than {MAX_ATTEMPTS} rounds of them")]
-#[non_exhaustive]
 pub struct TooManyDecisions;
 
 /// The decisions of one request. A decision that was used once stays the same, whatever happens to the cache.
@@ -88,7 +87,6 @@ struct State {
 }
 
 /// The result of an attempt.
-// Exhaustive: an attempt either has every decision or does not.
 #[derive(Debug)]
 pub enum Attempt<T> {
     /// Every decision was known.

@@ -29,17 +29,5 @@ pub fn read_file(place: &str) -> io::Result<String> {
     std::fs::read_to_string(path)
 }
 
-/// Deprecated alias of [`TokenError`].
-#[deprecated(note = "renamed to `TokenError`")]
-pub type Refused = TokenError;
-
-/// Deprecated alias of [`JwtValidator`].
-#[deprecated(note = "renamed to `JwtValidator`")]
-pub type Signed = JwtValidator;
-
-/// Deprecated alias of [`UnsecuredJwtValidator`].
-#[deprecated(note = "renamed to `UnsecuredJwtValidator`")]
-pub type Unsecured = UnsecuredJwtValidator;
-
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,6 @@ use crate::sasl::Identity;
 /// The error for an `unsecuredValidatorAllowableClockSkewMs` that is not a non-negative integer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unsecuredValidatorAllowableClockSkewMs={0} is not a valid number of milliseconds")]
-#[non_exhaustive]
 pub struct InvalidClockSkew(String);
 
 /// The validation settings for unsigned JWTs: the login module's `unsecuredValidator...` options.
@@ -25,15 +24,6 @@ pub struct UnsecuredJwtValidator {
 }
 
 impl UnsecuredJwtValidator {
-    /// Like [`Self::from_jaas`], with the error as a string.
-    ///
-    /// # Errors
-    /// See [`Self::from_jaas`].
-    #[deprecated(note = "use `from_jaas`, which returns a typed error")]
-    pub fn of(entry: Option<&Entry>) -> Result<UnsecuredJwtValidator, String> {
-        Self::from_jaas(entry).map_err(|error| error.to_string())
-    }
-
     /// Reads the settings from the login module's options.
     ///
     /// # Errors

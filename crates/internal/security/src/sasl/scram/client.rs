@@ -90,14 +90,3 @@ impl Proven {
         }
     }
 }
-
-impl Client {
-    /// Deprecated alias of [`Self::respond`].
-    ///
-    /// # Errors
-    /// See [`Self::respond`].
-    #[deprecated(note = "renamed to `respond`")]
-    pub fn answer(self, challenge: &[u8]) -> Result<(Vec<u8>, Proven), AuthenticationError> {
-        self.respond(challenge)
-    }
-}

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
+use ottla_base::uuid_text;
 use ottla_config::NodeConfig;
-use ottla_records::uuid_text;
 use uuid::Uuid;
 
 use super::Init;
-use crate::storage;
 
 /// The port offset between two nodes on the same host.
 const PORT_STEP: u16 = 10;
@@ -51,11 +50,12 @@ pub(super) fn run(arguments: &Init) -> Result<ExitCode, String> {
         })?,
         None => uuid_text::encode(&uuid_text::random()),
     };
-    storage::check_directory_name(&arguments.dir.to_string_lossy()).map_err(|error| error.to_string())?;
+    ottla_format::check_directory_name(&arguments.dir.to_string_lossy())
+        .map_err(|error| error.to_string())?;
     arguments
         .data_dir
         .as_deref()
-        .map_or(Ok(()), storage::check_directory_name)
+        .map_or(Ok(()), ottla_format::check_directory_name)
         .map_err(|error| error.to_string())?;
     let nodes = plan(arguments)?;
     std::fs::create_dir_all(&arguments.dir)

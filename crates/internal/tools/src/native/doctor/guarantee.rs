@@ -127,6 +127,7 @@ async fn check_elr(findings: &mut Findings, cluster: &Cluster) {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
     };
     match cluster.any(&request).await {
         Ok(versions) if has_elr(&versions) => {}

@@ -21,7 +21,6 @@ use ottla_client::Cluster;
 use super::{base_properties, block_on, end};
 use crate::KAFKA_TOOLS;
 use crate::consumer_groups::server;
-use crate::storage;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
@@ -148,7 +147,7 @@ pub(super) fn man(arguments: ManArguments) -> ExitCode {
             print!("{text}");
             ExitCode::SUCCESS
         }),
-        (None, Some(dir)) => storage::check_directory_name(&dir.to_string_lossy())
+        (None, Some(dir)) => ottla_format::check_directory_name(&dir.to_string_lossy())
             .map_err(|error| error.to_string())
             .and_then(|()| write_all(dir)),
         (None, None) => {

@@ -331,7 +331,7 @@ async fn work(Arguments { command, bootstrap, output }: Arguments) -> Result<(),
         Command::Status { name, wait } => {
             let status = match wait {
                 Some(wait) => {
-                    cx.admin.wait_for_mirror_point_with(&name, seconds(wait), &mut switch::progress).await?
+                    cx.admin.wait_for_mirror_point(&name, seconds(wait), &mut switch::progress).await?
                 }
                 None => cx.admin.describe_mirror(&name).await?,
             };

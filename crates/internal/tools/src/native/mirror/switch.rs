@@ -97,7 +97,7 @@ impl Context {
         options: ReleaseOptions,
     ) -> Result<(), String> {
         let name = &switch.name;
-        let fence = self.admin.describe_fence_of(name, selection, source).await?;
+        let fence = self.admin.describe_fence(name, selection, source).await?;
         // A mirror without a point has no such plan yet. The promotion itself checks everything.
         let plan =
             self.admin.plan_failover_of(name, selection, ReleaseOptions::default()).await.ok().flatten();
@@ -118,7 +118,7 @@ impl Context {
         {
             Ok(done) => done,
             Err(error) => {
-                return Err(match self.admin.describe_fence_of(name, selection, source).await {
+                return Err(match self.admin.describe_fence(name, selection, source).await {
                     Ok(fence) if fence.fenced.is_empty() => {
                         format!("{error}\nnothing is fenced at the source")
                     }

@@ -115,7 +115,6 @@ impl Metadata {
                 self.deleted_partitions.insert(key);
                 None
             }
-            _ => None,
         };
         // Brokers ignore the same records: they come from retries and from races between leaders.
         let _ = self.cache.apply(record);

@@ -23,9 +23,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
+use ottla_base::uuid_text;
 use ottla_client::Cluster;
 use ottla_config::{NodeConfig, Problem};
-use ottla_records::uuid_text;
 use ottla_status::report::Report as _;
 use uuid::Uuid;
 

@@ -9,10 +9,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use ottla_admin::moves::bytes;
+use ottla_base::uuid_text;
 use ottla_client::Cluster;
 use ottla_records::clock::now_ms;
 use ottla_records::crc::crc32c;
-use ottla_records::uuid_text;
 use ottla_remote_storage::{FindingKind, StoredSegment};
 use ottla_tiering::{DeletionReason, MetadataRecord, RemoteSegment, SegmentState};
 use serde::Serialize;

@@ -39,7 +39,6 @@ impl std::error::Error for TierError {}
 
 /// The state of tiered storage in a cluster.
 #[derive(Debug, Clone, Default, Serialize)]
-#[non_exhaustive]
 pub struct TierStatus {
     /// The live brokers, by id.
     pub brokers: Vec<BrokerStatus>,
@@ -49,7 +48,6 @@ pub struct TierStatus {
 
 /// A broker's connection to the store.
 #[derive(Debug, Clone, Default, Serialize)]
-#[non_exhaustive]
 pub struct BrokerStatus {
     /// The broker's id.
     pub id: i32,
@@ -63,7 +61,6 @@ pub struct BrokerStatus {
 
 /// A tiered partition. Fields that its leader does not report are `None`; Apache Kafka reports only offsets.
 #[derive(Debug, Clone, Default, Serialize)]
-#[non_exhaustive]
 pub struct PartitionStatus {
     /// The topic's name.
     pub topic: String,

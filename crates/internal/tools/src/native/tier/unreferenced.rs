@@ -4,7 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use ottla_records::uuid_text;
+use ottla_base::uuid_text;
 use ottla_remote_storage::StoredSegment;
 use ottla_tiering::{DeletionReason, RemoteSegment};
 use uuid::Uuid;

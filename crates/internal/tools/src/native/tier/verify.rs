@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::process::ExitCode;
 
 use ottla_admin::moves::bytes;
+use ottla_base::uuid_text;
 use ottla_client::{Cluster, OffsetSpec};
-use ottla_records::uuid_text;
 use ottla_remote_storage::FindingKind;
 use ottla_tiering::SegmentState;
 use serde::Serialize;

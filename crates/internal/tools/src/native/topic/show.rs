@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 
 use ottla_base::import::{ImportState, Phase};
 use ottla_base::sort::StableSort;
+use ottla_base::uuid_text;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla_records::uuid_text;
 use serde::Serialize;
 
 use super::super::OutputFormat;

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ottla_base::random::Random;
+use ottla_coordinator::CoordinatorShard as _;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::random::Random;
 use ottla_transactions::{
     Append, Config, Effect, Markers, Moment, Record, Request, Response, Shard, TopicPartition,
 };
@@ -204,7 +205,7 @@ impl World {
     }
 
     fn effects(&mut self) {
-        while let Some(effect) = self.shard.poll_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             match effect {
                 Effect::Append(append) => self.tail.push_back(append),
                 Effect::Reply { token, response } => {
@@ -213,7 +214,7 @@ impl World {
                     self.history.push(format!("{client} {response:?}"));
                     self.messages.push(Message::Reply { client, pending_request, response });
                 }
-                Effect::Mark(markers) => {
+                Effect::Task(markers) => {
                     if markers.transaction_version >= 2 {
                         let end = (markers.producer_id, markers.epoch);
                         let before = self.ends.insert(end, markers.commit);
@@ -370,7 +371,7 @@ impl World {
         // The response is immediate; other effects keep their order.
         let mut others = Vec::new();
         let mut errors = Vec::new();
-        while let Some(effect) = self.shard.poll_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             match effect {
                 Effect::Reply { token: of, response: Response::Verify(output) } if of == token => {
                     errors = output

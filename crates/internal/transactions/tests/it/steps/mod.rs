@@ -4,6 +4,7 @@ mod records;
 mod settings;
 mod stage;
 
+use ottla_coordinator::CoordinatorShard as _;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
 use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
@@ -370,15 +371,15 @@ fn inactive_shard_rejects_requests() {
     shard.add_producer_id(100);
     let request = InitProducerIdRequest { transaction_timeout_ms: 1, ..init_request("tx") };
     shard.handle(now, 2, Request::InitProducerId(request));
-    let Some(Effect::Append(append)) = shard.poll_effect() else { panic!("a record") };
+    let Some(Effect::Append(append)) = shard.next_effect() else { panic!("a record") };
     shard.unload();
-    let Some(Effect::Reply { token: 2, response: Response::InitProducerId(lost) }) = shard.poll_effect()
+    let Some(Effect::Reply { token: 2, response: Response::InitProducerId(lost) }) = shard.next_effect()
     else {
         panic!("whoever waits is told")
     };
     assert_eq!(code(lost.error_code), ErrorCode::NotCoordinator);
     shard.appended(now, append.id, Ok(()));
-    assert_eq!((shard.poll_effect(), shard.size()), (None, 0), "what comes late is of no interest");
+    assert_eq!((shard.next_effect().is_none(), shard.size()), (true, 0), "what comes late is of no interest");
     let Response::EndTxn(gone) = send(&mut shard, end()) else { panic!() };
     assert_eq!(code(gone.error_code), ErrorCode::NotCoordinator);
 }

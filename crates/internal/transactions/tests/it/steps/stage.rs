@@ -1,5 +1,6 @@
 //! A test harness around one shard.
 
+use ottla_coordinator::CoordinatorShard as _;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
@@ -33,7 +34,7 @@ pub(crate) fn at(partition: i32) -> TopicPartition {
 /// Returns a shard's immediate response at time zero.
 pub(crate) fn send(shard: &mut Shard, request: Request) -> Response {
     shard.handle(Moment { running_ms: 0, wall_ms: 0 }, 1, request);
-    match shard.poll_effect() {
+    match shard.next_effect() {
         Some(Effect::Reply { response, .. }) => response,
         other => panic!("{other:?}"),
     }
@@ -69,14 +70,14 @@ impl Stage {
     }
 
     pub(crate) fn settle(&mut self) {
-        while let Some(effect) = self.shard.poll_effect() {
+        while let Some(effect) = self.shard.next_effect() {
             match effect {
                 Effect::Append(append) => {
                     self.appends.push(append.records.len());
                     self.log.extend(append.records);
                     self.shard.appended(self.now, append.id, Ok(()));
                 }
-                Effect::Mark(markers) => self.markers.push(markers),
+                Effect::Task(markers) => self.markers.push(markers),
                 Effect::Reply { response, .. } => self.responses.push(response),
                 Effect::Notice(_) => {}
             }
@@ -187,7 +188,7 @@ impl Stage {
     /// The next record that is to be appended.
     pub(crate) fn append(&mut self) -> Append {
         loop {
-            match self.shard.poll_effect() {
+            match self.shard.next_effect() {
                 Some(Effect::Append(append)) => return append,
                 Some(Effect::Reply { response, .. }) => panic!("{response:?} before there is a record"),
                 Some(_) => {}
@@ -198,11 +199,11 @@ impl Stage {
 
     /// Returns the responses since the last call, without committing anything.
     pub(crate) fn last_response(&mut self) -> Vec<Response> {
-        std::iter::from_fn(|| self.shard.poll_effect())
+        std::iter::from_fn(|| self.shard.next_effect())
             .filter_map(|effect| match effect {
                 Effect::Reply { response, .. } => Some(response),
                 Effect::Append(append) => panic!("nothing is appended: {append:?}"),
-                Effect::Mark(_) | Effect::Notice(_) => None,
+                Effect::Task(_) | Effect::Notice(_) => None,
             })
             .collect()
     }

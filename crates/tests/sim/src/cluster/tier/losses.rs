@@ -23,7 +23,7 @@ impl NodeTier {
     /// Call this when a replica has become the leader.
     pub fn elected(&mut self, partition: &mut Partition, remote: &Remote, host: &impl Host) {
         let (key, replica) = (partition.key, &mut partition.replica);
-        if !replica.config().remote.enabled {
+        if !replica.config().remote_storage {
             return;
         }
         replica.begin_tier_hold(self.remote_log(key).as_deref(), host);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::{TopicConfig, TopicRules};
+use ottla_config::TopicConfig;
 
 use crate::cluster::partition::topic_config;
 use crate::cluster::plan::{FaultKind, Plan};
@@ -62,16 +62,16 @@ impl Plan {
     }
 
     /// Returns the configuration of the tiered topic, if there is one.
-    pub(in crate::cluster) fn tiered_config(&self) -> Option<Arc<TopicRules>> {
+    pub(in crate::cluster) fn tiered_config(&self) -> Option<Arc<TopicConfig>> {
         let tier = self.tier?;
-        Some(Arc::new(TopicRules::from(TopicConfig {
+        Some(Arc::new(TopicConfig {
             remote_storage: true,
             retention_ms: tier.retention_ms,
             retention_bytes: tier.retention_bytes,
             local_retention_ms: tier.local_retention_ms,
             local_retention_bytes: tier.local_retention_bytes,
             file_delete_delay_ms: 500,
-            ..topic_config(self, false).config.clone()
-        })))
+            ..(*topic_config(self, false)).clone()
+        }))
     }
 }

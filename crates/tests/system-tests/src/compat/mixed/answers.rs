@@ -1,5 +1,5 @@
 //! Sends the same inter-node request to a node of each implementation in the same role, and compares the
-//! responses byte for byte. `docs/formats/mixed.md` explains the intended differences.
+//! responses byte for byte. `docs/COMPATIBILITY.md` explains the intended differences.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -118,9 +118,6 @@ impl<'m> Generator<'m, '_> {
     }
 
     fn value(&mut self, field: &'m Field, depth: usize) -> Result<()> {
-        if field.view {
-            return self.default(field);
-        }
         let nullable = field.nullable.has(self.version);
         let null = nullable
             && match self.shape {

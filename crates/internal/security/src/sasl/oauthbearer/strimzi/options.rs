@@ -76,7 +76,6 @@ const PREFIXES_OF_KAFKA: [&str; 3] = ["unsecuredLogin", "extension_", "ssl."];
 /// An unknown, unsupported or invalid option of Strimzi's handlers. The message quotes no value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-#[non_exhaustive]
 pub struct OptionError(pub(super) String);
 
 fn unknown(what: &str, name: &str) -> OptionError {

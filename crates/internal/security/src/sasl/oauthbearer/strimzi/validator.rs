@@ -30,7 +30,6 @@ const UNSUPPORTED: [(&str, &str); 2] = [
 ];
 
 /// The rules for the tokens of one listener, and the schedule by which their keys are fetched.
-#[non_exhaustive]
 pub struct Validator {
     /// `oauth.jwks.endpoint.uri`
     pub jwks_uri: String,
@@ -296,7 +295,6 @@ impl NameClaim {
 }
 
 /// A valid token. `Debug` shows only its identity.
-#[non_exhaustive]
 pub struct VerifiedToken<'a> {
     /// The user and the expiry time.
     pub identity: Identity,

@@ -57,6 +57,7 @@ async fn check_cluster(findings: &mut Findings, cluster: &Cluster) -> Result<(),
     let request = ApiVersionsRequest {
         client_software_name: PROBE_SOFTWARE.into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
     };
     let versions =
         cluster.any(&request).await.map_err(|error| format!("failed to describe the features: {error}"))?;

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use ottla_base::uuid_text;
 use ottla_client::Cluster;
-use ottla_records::uuid_text;
 use ottla_remote_storage::StoredSegment;
 use ottla_tiering::{RemoteSegment, SegmentState, TopicIdPartition};
 use serde::Serialize;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use ottla_admin::moves::bytes;
 use ottla_admin::{Admin, ConfigChange, NewTopic, all_ok};
+use ottla_base::uuid_text;
 use ottla_client::{Cluster, TopicPartition};
 use ottla_config::Resource;
-use ottla_records::uuid_text;
 use ottla_remote_storage::{ErrorKind, History};
 use ottla_tiering::TopicIdPartition;
 use serde::Serialize;

@@ -1,10 +1,7 @@
-//! Tests the first release's `Keeper` API with an in-memory log.
+//! Tests a shard under its `ShardDriver`, with an in-memory log.
 
-#![allow(deprecated)]
-
-use ottla_groups::{
-    Client, Config, Journal, Keeper, Moment, Request, Response, Said, Token, TransactionCheck,
-};
+use ottla_coordinator::{Journal, Moment, ShardDriver, ShardOutput, Token, TransactionCheck};
+use ottla_groups::{Client, Config, Request, Response, Shard};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::{Batch, Decompressor};
 
@@ -42,10 +39,10 @@ impl Journal for Memory {
 }
 
 /// Returns the token and error code of each completed commit.
-fn settle(driver: &mut Keeper, log: &mut Memory) -> Vec<(Token, i16)> {
+fn settle(driver: &mut ShardDriver<Shard>, log: &mut Memory) -> Vec<(Token, i16)> {
     let mut answers = Vec::new();
-    driver.settle(Some(log), NOW, &mut |output| match output {
-        Said::Reply { token, response: Response::OffsetCommit(body) } => {
+    driver.process_effects(Some(log), NOW, &mut |output| match output {
+        ShardOutput::Reply { token, response: Response::OffsetCommit(body) } => {
             answers.push((token, body.topics[0].partitions[0].error_code));
         }
         other => panic!("{other:?}"),
@@ -53,40 +50,45 @@ fn settle(driver: &mut Keeper, log: &mut Memory) -> Vec<(Token, i16)> {
     answers
 }
 
-fn commit(driver: &mut Keeper, token: Token) {
+fn commit(driver: &mut ShardDriver<Shard>, token: Token) {
     let client = Client { id: "c", host: "/127.0.0.1", api_version: 8 };
-    driver.handle(NOW, client, token, Request::OffsetCommit(offset_commit("g", "", -1, 0, 7)));
+    driver.shard_mut().at(NOW).handle(
+        NOW.running_ms,
+        client,
+        token,
+        Request::OffsetCommit(offset_commit("g", "", -1, 0, 7)),
+    );
 }
 
 #[test]
 fn commits_complete_at_the_high_watermark_and_survive_failover() {
     let mut log = Memory::default();
-    let mut driver = Keeper::new(Config::default(), 3);
-    driver.loaded(NOW);
+    let mut driver = ShardDriver::<Shard>::new(Config::default().into(), 3);
+    driver.loaded();
     assert_eq!(settle(&mut driver, &mut log), []);
     commit(&mut driver, 1);
     assert_eq!(settle(&mut driver, &mut log), []);
-    assert!(driver.waits());
+    assert!(driver.awaits_high_watermark());
     log.high_watermark = log.end;
     assert_eq!(settle(&mut driver, &mut log), [(1, 0)]);
-    assert_eq!((driver.size(), driver.waits()), ((1, 1), false));
+    assert_eq!((driver.shard().size(), driver.awaits_high_watermark()), ((1, 1), false));
 
-    let mut next = Keeper::new(Config::default(), 3);
+    let mut next = ShardDriver::<Shard>::new(Config::default().into(), 3);
     log.high_watermark = 0;
-    assert_eq!(next.read(&mut Decompressor::new(), &log.bytes, 0, Some(0)).unwrap(), (1, log.end));
-    next.loaded(NOW);
+    assert_eq!(next.read(&mut Decompressor::new(), &log.bytes, 0).unwrap(), (1, log.end));
+    next.loaded();
     commit(&mut next, 2);
     let loading = ErrorCode::CoordinatorLoadInProgress.code();
     assert_eq!(settle(&mut next, &mut log), [(2, loading)]);
     assert!(next.awaits_tail());
     log.high_watermark = log.end;
     assert_eq!(settle(&mut next, &mut log), []);
-    assert_eq!((next.size(), next.awaits_tail()), ((1, 1), false));
-    next.topics_deleted(NOW, &[("t", Default::default())]);
+    assert_eq!((next.shard().size(), next.awaits_tail()), ((1, 1), false));
+    next.shard_mut().at(NOW).topics_deleted(NOW.running_ms, &[("t", Default::default())]);
     assert_eq!(settle(&mut next, &mut log), []);
     log.high_watermark = log.end;
     assert_eq!(settle(&mut next, &mut log), []);
-    assert_eq!(next.size().1, 0);
+    assert_eq!(next.shard().size().1, 0);
 
     commit(&mut next, 3);
     next.unload(NOW);
