@@ -1,25 +1,16 @@
 //! The log, the status and the metrics of a running backup.
 
-use std::convert::Infallible;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use futures_util::{StreamExt, stream};
-use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use ottla_admin::capture::without_coordinators;
 use ottla_admin::progress::Countdown;
 use ottla_base::clock::now_ms;
+use ottla_http::Probe;
 use ottla_status::recovery::BackupStatus;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::time::{sleep, timeout};
 
 use crate::format::state::{SavedPoint, State};
 use crate::{Error, Result, describe_histories, format_time};
@@ -33,8 +24,6 @@ const NEWS_MS: i64 = 86_400_000;
 /// The number of topics that the status names.
 const MAX_NAMED: usize = 10;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-const MAX_CONNECTIONS: usize = 16;
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Observes one call of [`run`](crate::run).
 pub struct Monitor {
@@ -128,28 +117,16 @@ impl Monitor {
 
     /// Serves `/metrics` and `/livez` until the future is dropped.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
-        let accepted = stream::repeat(()).then(|()| listener.accept());
-        let served = accepted.for_each_concurrent(MAX_CONNECTIONS, |accepted| async {
-            let Ok((socket, _)) = accepted else { return sleep(Duration::from_millis(100)).await };
-            let service = service_fn(|request| std::future::ready(self.respond(request.uri().path())));
-            let connection =
-                http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(socket), service);
-            let _ = timeout(CONNECTION_TIMEOUT, connection).await;
-        });
-        served.await;
+        ottla_http::serve_probes(listener, None, move |path| std::future::ready(self.respond(path))).await;
     }
 
-    fn respond(&self, path: &str) -> Result<Response<Full<Bytes>>, Infallible> {
+    fn respond(&self, path: &str) -> Probe {
         let (status, body) = match path {
-            "/metrics" => (StatusCode::OK, self.metrics()),
-            "/livez" => (StatusCode::OK, "ok\n".to_owned()),
-            _ => (StatusCode::NOT_FOUND, "use /metrics or /livez\n".to_owned()),
+            "/metrics" => (200, self.metrics()),
+            "/livez" => (200, "ok\n".to_owned()),
+            _ => (404, "use /metrics or /livez\n".to_owned()),
         };
-        let mut response = Response::new(Full::from(body));
-        *response.status_mut() = status;
-        let text = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-        response.headers_mut().insert(CONTENT_TYPE, text);
-        Ok(response)
+        Probe { status, content_type: "text/plain; version=0.0.4; charset=utf-8", body }
     }
 
     pub(crate) fn log(&self, line: &str) {

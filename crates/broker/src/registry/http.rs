@@ -12,17 +12,17 @@ mod metrics;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ottla_client::Gate;
 use ottla_config::endpoint::host_port;
 use ottla_config::node::SchemaRegistryConfig;
 use ottla_config::{Listener, NodeConfig, SecurityProtocol};
+use ottla_http::{HostNames, ServerThread};
 use ottla_metrics::line_budget::LineBudget;
 use ottla_status::{HistogramSink, MetricSink};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, watch};
 use tracing::info;
 
 use super::SchemaStore;
@@ -34,7 +34,6 @@ use crate::security::ListenerSecurity;
 use crate::security::authorizer::Authorization;
 use crate::start_error::StartError;
 use authorization::Permissions;
-use browsers::HostNames;
 use exchange::Memory;
 use metrics::Metrics;
 
@@ -60,8 +59,7 @@ pub(crate) struct RegistryServer {
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
     socket: Mutex<Option<TcpListener>>,
-    /// Dropping the sender ends the thread.
-    thread: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
+    thread: Mutex<Option<ServerThread>>,
     started: OnceLock<in_process::Started>,
 }
 
@@ -162,19 +160,11 @@ impl RegistryServer {
         });
         runtime.spawn(shared.clone().become_ready());
         self.started.get_or_init(|| in_process::Started(Arc::downgrade(&shared), runtime.handle().clone()));
-        let (stop, stopped) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("registry-http".into()).spawn(move || {
+        let server = async move {
             let _supervised = supervised;
-            runtime.block_on(async {
-                tokio::select! {
-                    () = connections::accept(socket, shared) => {}
-                    _ = stopped => {}
-                }
-            });
-            // Does not wait for the workers.
-            runtime.shutdown_background();
-        })?;
-        *self.thread.lock() = Some((stop, thread));
+            connections::accept(socket, shared).await;
+        };
+        *self.thread.lock() = Some(ServerThread::spawn("registry-http", runtime, server)?);
         info!("[SchemaRegistry] listening on {}, at {}", self.address, self.url);
         Ok(())
     }
@@ -183,10 +173,7 @@ impl RegistryServer {
     pub(crate) fn stop(&self) {
         self.socket.lock().take();
         let running = self.thread.lock().take();
-        if let Some((stop, thread)) = running {
-            drop(stop);
-            let _ = thread.join();
-        }
+        drop(running);
     }
 
     pub(crate) fn address(&self) -> SocketAddr {

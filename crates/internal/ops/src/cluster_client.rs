@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_client::{Cluster, ClusterError, Properties};
+use ottla_http::Credentials;
 use ottla_protocol::ErrorCode;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
@@ -54,13 +55,6 @@ pub(crate) struct AuthenticatedClient {
     pub(crate) address: String,
     pub(crate) is_controller: bool,
     pub(crate) properties: Properties,
-}
-
-/// A console user's credentials.
-#[cfg_attr(test, derive(Debug, PartialEq))]
-pub(crate) enum Credentials {
-    Password { user: String, password: String },
-    Token(String),
 }
 
 /// Builds the client configuration that authenticates with these credentials.

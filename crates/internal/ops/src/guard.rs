@@ -7,11 +7,10 @@
 //! A proxy may replace Host or drop its port, so the Origin of the console's own requests can differ from it.
 //! [`check_origin`] then requires other evidence that the request is same-origin.
 
-use std::net::IpAddr;
-
 use hyper::header::{CONTENT_LENGTH, HOST, HeaderMap, ORIGIN, TRANSFER_ENCODING};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
+use ottla_http::hosts::{HostNames, is_loopback, name_of};
 
 use crate::api;
 use crate::auth::Peer;
@@ -76,37 +75,6 @@ pub(crate) fn is_local(head: &Parts, from: Peer) -> bool {
         && !FORWARDED.iter().any(|name| head.headers.contains_key(*name))
 }
 
-/// The lower-case host names accepted in the Host header, in addition to IP addresses and `localhost`.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Names(Vec<String>);
-
-impl Names {
-    pub(crate) fn new(names: impl IntoIterator<Item = String>) -> Names {
-        Names(names.into_iter().map(|name| canonical(&name)).filter(|name| !name.is_empty()).collect())
-    }
-
-    /// Returns whether `host` is accepted. Any IP address is, because DNS rebinding needs a name.
-    fn has(&self, host: &str) -> bool {
-        canonical(host).parse::<IpAddr>().is_ok() || is_loopback(host) || self.lists(host)
-    }
-
-    fn lists(&self, host: &str) -> bool {
-        self.0.contains(&canonical(host))
-    }
-}
-
-fn canonical(name: &str) -> String {
-    let bare = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
-    bare.trim_end_matches('.').to_ascii_lowercase()
-}
-
-fn is_loopback(host: &str) -> bool {
-    let name = canonical(host);
-    name == "localhost"
-        || name.ends_with(".localhost")
-        || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
 /// A rejected request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Rejection {
@@ -134,7 +102,7 @@ fn check_form(head: &Parts) -> Result<bool, Rejection> {
 }
 
 /// Checks a request's method, body, CSRF header, Host and Origin.
-pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Rejection> {
+pub(crate) fn check(head: &Parts, names: &HostNames) -> Result<(), Rejection> {
     let (path, is_api_post) = (head.uri.path(), check_form(head)?);
     if PROBE_PATHS.contains(&path) && !BROWSER_HEADERS.iter().any(|name| head.headers.contains_key(*name)) {
         return Ok(());
@@ -150,18 +118,18 @@ pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Rejection> {
 
 /// Checks a request for one of the console's files. They are public, and the script must load even if its origin is
 /// rejected, because it shows the reason.
-pub(crate) fn check_file(head: &Parts, names: &Names) -> Result<(), Rejection> {
+pub(crate) fn check_file(head: &Parts, names: &HostNames) -> Result<(), Rejection> {
     check_form(head)?;
     own_host(head, names).map(drop)
 }
 
 /// Checks that the Host header names this node and that the request is same-origin.
-pub(crate) fn check_host(head: &Parts, names: &Names) -> Result<(), Rejection> {
+pub(crate) fn check_host(head: &Parts, names: &HostNames) -> Result<(), Rejection> {
     check_origin(&head.headers, &own_host(head, names)?, names)
 }
 
 /// Returns the requested host if it names this node.
-fn own_host(head: &Parts, names: &Names) -> Result<String, Rejection> {
+fn own_host(head: &Parts, names: &HostNames) -> Result<String, Rejection> {
     let host = requested_host(head)?;
     let name = name_of(&host);
     if !names.has(name) {
@@ -193,16 +161,8 @@ fn requested_host(head: &Parts) -> Result<String, Rejection> {
     })
 }
 
-/// Strips the port from a host.
-fn name_of(host: &str) -> &str {
-    if host.starts_with('[') {
-        return host.find(']').map_or(host, |end| &host[..=end]);
-    }
-    host.rsplit_once(':').map_or(host, |(name, _)| name)
-}
-
 /// Checks that no page of another origin made the request.
-fn check_origin(headers: &HeaderMap, host: &str, names: &Names) -> Result<(), Rejection> {
+fn check_origin(headers: &HeaderMap, host: &str, names: &HostNames) -> Result<(), Rejection> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     // Another site may link here, but may not load resources from here.
     let site = text("sec-fetch-site");
@@ -254,7 +214,7 @@ mod tests {
             request = request.header(*name, *value);
         }
         let (head, ()) = request.body(()).expect("a request").into_parts();
-        let names = Names::new(["Kafka1.example.com".to_owned(), String::new()]);
+        let names = HostNames::new(["Kafka1.example.com".to_owned(), String::new()]);
         check(&head, &names).map_err(|reject| reject.status.as_u16())
     }
 

@@ -32,7 +32,6 @@
 
 mod api;
 mod collector;
-mod connections;
 mod grpc;
 mod guard;
 mod health;

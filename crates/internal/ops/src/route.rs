@@ -8,6 +8,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::header::{ALLOW, HeaderValue, RETRY_AFTER, SET_COOKIE, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{StatusCode, Uri};
+use ottla_http::HostNames;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -15,7 +16,7 @@ use tracing::info;
 
 use crate::api::{self, ApiError, Call};
 use crate::auth::{AuthError, ConsoleUser, Peer, Sessions};
-use crate::guard::{self, CONSOLE_HEADER, Names, RouteKind};
+use crate::guard::{self, CONSOLE_HEADER, RouteKind};
 use crate::observed::{ConsoleSettings, LocalNode};
 use crate::query::Target;
 use crate::response::{ErrorBody, HttpResponse, TEXT, json, with, with_body};
@@ -48,7 +49,7 @@ const PAGE: &[(&str, &str, &str)] = &[
 
 /// The state shared by all connections.
 pub(crate) struct Shared {
-    pub(crate) names: Names,
+    pub(crate) names: HostNames,
     pub(crate) node: Arc<dyn LocalNode>,
     pub(crate) runs: api::nodes::Runs,
     pub(crate) sessions: Sessions,
@@ -62,7 +63,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(names: Names, node: Arc<dyn LocalNode>) -> Arc<Shared> {
+    pub(crate) fn new(names: HostNames, node: Arc<dyn LocalNode>) -> Arc<Shared> {
         let watch_permits = Arc::new(Semaphore::new(WATCHERS));
         let settings = node.console();
         Arc::new(Shared {

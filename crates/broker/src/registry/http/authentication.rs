@@ -3,10 +3,9 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use ottla_config::{Listener, NodeConfig};
+use ottla_http::Credentials;
 use ottla_registry::Response;
 use ottla_security::Principal;
 use ottla_security::sasl::SaslMechanism;
@@ -150,18 +149,15 @@ impl Proof {
 }
 
 async fn verify(client: &Client, sasl: &Sasl, header: &str) -> Result<(Principal, Proof), Failure> {
-    let (scheme, value) = header.split_once(' ').unwrap_or_default();
-    if scheme.eq_ignore_ascii_case("bearer") {
-        return verify_token(sasl, value.trim()).await;
-    }
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return Err(invalid("the Authorization header is neither Basic nor Bearer"));
-    }
-    let text = STANDARD.decode(value.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let pair = text.as_ref().and_then(|text| text.split_once(':'));
-    let (user, password) =
-        pair.ok_or_else(|| invalid("the Basic credentials are not user:password in base64"))?;
-    if user.is_empty() || password.is_empty() {
+    let credentials = Credentials::parse(header);
+    let (user, password) = match &credentials {
+        Some(Credentials::Password { user, password }) => (user, password),
+        Some(Credentials::Token(token)) => return verify_token(sasl, token).await,
+        None => {
+            return Err(invalid("the Authorization header has neither Basic credentials nor a Bearer token"));
+        }
+    };
+    if password.is_empty() {
         return Err(invalid(INVALID_PASSWORD));
     }
     let is_plain =

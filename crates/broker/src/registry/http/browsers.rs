@@ -3,35 +3,12 @@
 //! The registry serves no page, so every request with an Origin comes from a foreign one. A rebound page reads without an
 //! Origin, so the Host of a browser's request must name this node. Other clients may use any name, such as a Service's.
 
-use std::net::IpAddr;
-
 use hyper::Method;
 use hyper::header::{ACCEPT_LANGUAGE, CONTENT_TYPE, HOST, HeaderMap, HeaderName, ORIGIN};
+use ottla_http::hosts::{HostNames, name_of};
 
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-
-/// The names under which a browser may read, in addition to IP addresses and `localhost`.
-pub(super) struct HostNames(Vec<String>);
-
-impl HostNames {
-    pub(super) fn new(names: impl IntoIterator<Item = String>) -> HostNames {
-        HostNames(names.into_iter().map(|name| canonical(&name)).filter(|name| !name.is_empty()).collect())
-    }
-
-    /// Returns whether the value of a Host header names this node. Any IP address does, because rebinding needs a name.
-    fn has(&self, host: &str) -> bool {
-        let name = canonical(match host.strip_prefix('[') {
-            Some(rest) => rest.split_once(']').map_or(host, |(address, _)| address),
-            None => host.split_once(':').map_or(host, |(name, _)| name),
-        });
-        name.parse::<IpAddr>().is_ok() || name == "localhost" || self.0.contains(&name)
-    }
-}
-
-fn canonical(name: &str) -> String {
-    name.trim_end_matches('.').to_ascii_lowercase()
-}
 
 /// Returns the reason if a web page may have made the request.
 pub(super) fn check(method: &Method, headers: &HeaderMap, names: &HostNames) -> Result<(), &'static str> {
@@ -56,7 +33,7 @@ pub(super) fn check(method: &Method, headers: &HeaderMap, names: &HostNames) -> 
         return Err(FOREIGN);
     }
     match text(HOST) {
-        Some(host) if names.has(host) => Ok(()),
+        Some(host) if names.has(name_of(host)) => Ok(()),
         _ => Err(
             "a request with Accept-Language is taken for a browser's, and its Host must name this node; add the name to ottla.ops.hosts",
         ),

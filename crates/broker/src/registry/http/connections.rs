@@ -1,24 +1,16 @@
 //! Accepts connections, runs their TLS handshakes, and closes those that are idle, revoked or too many.
 
-use std::cmp::Reverse;
-use std::collections::HashMap;
-use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use ottla_http::{Activity, Connections, Limits, Protocol};
 use ottla_metrics::line_budget::sanitize;
 use ottla_security::{Principal, tls};
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{AbortHandle, Id, JoinSet};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::server::TlsStream;
@@ -33,10 +25,14 @@ use crate::security::revocation::{ClientCertificates, RELOADED};
 
 /// The time for the TLS handshake, and then for the headers of the first request.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
-/// The time in which a client must read a response and send the headers of its next request.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The size of a request's headers, which may include a large token. It is also the size of the read buffer.
-const MAX_HEAD_BYTES: usize = 32 << 10;
+const LIMITS: Limits = Limits {
+    // The headers may include a large token.
+    head_bytes: 32 << 10,
+    setup: SETUP_TIMEOUT,
+    idle: Duration::from_secs(60),
+    lifetime: None,
+    allows_half_close: true,
+};
 
 /// An established connection.
 pub(super) struct Client {
@@ -47,102 +43,44 @@ pub(super) struct Client {
     /// The principal of its certificate, or `User:ANONYMOUS`. On a listener with SASL, each request has its own.
     pub(super) principal: Principal,
     pub(super) login: LastLogin,
-    activity: Arc<Activity>,
 }
 
 impl Client {
-    /// Stands for a user of the console.
-    pub(super) fn without_connection(shared: Arc<Shared>, address: SocketAddr) -> Client {
-        let (host, activity) = (java_address(address.ip()).into(), Arc::new(Activity(Mutex::default())));
+    pub(super) fn new(shared: Arc<Shared>, address: SocketAddr, principal: Principal) -> Client {
         Client {
             shared,
             address,
-            host,
-            principal: Principal::anonymous(),
+            host: java_address(address.ip()).into(),
+            principal,
             login: LastLogin::default(),
-            activity,
         }
     }
-}
-
-/// When a connection is closed, or `None` during a request, whose steps have their own timeouts.
-struct Activity(Mutex<Option<Instant>>);
-
-impl Activity {
-    /// Waits until the connection has been idle for too long. A request only moves the deadline, and touches no timer.
-    async fn expired(&self) {
-        loop {
-            let (deadline, now) = (*self.0.lock(), Instant::now());
-            match deadline {
-                Some(deadline) if deadline <= now => return,
-                _ => sleep_until(deadline.unwrap_or(now + IDLE_TIMEOUT)).await,
-            }
-        }
-    }
-}
-
-struct Open {
-    peer: IpAddr,
-    activity: Arc<Activity>,
-    task: AbortHandle,
-}
-
-/// Returns the connection that makes room for a new one. It belongs to the address with the most connections, so that one
-/// client cannot lock out the others. Of these it is the one that would time out first.
-fn least_important(open: &HashMap<Id, Open>) -> Option<Id> {
-    let mut counts: HashMap<IpAddr, usize> = HashMap::new();
-    open.values().for_each(|it| *counts.entry(it.peer).or_default() += 1);
-    let rank = |it: &Open| {
-        let deadline = *it.activity.0.lock();
-        (Reverse(counts[&it.peer]), deadline.is_none(), deadline)
-    };
-    open.iter().min_by_key(|(_, it)| rank(it)).map(|(id, _)| *id)
 }
 
 /// Serves connections until the future is dropped, which closes them.
 pub(super) async fn accept(socket: TcpListener, shared: Arc<Shared>) {
-    let (mut tasks, mut open) = (JoinSet::new(), HashMap::<Id, Open>::new());
-    let gate = &shared.node.gate;
+    let (gate, limit) = (&shared.node.gate, shared.settings.max_connections);
+    let mut connections = Connections::new(limit);
     loop {
-        shared.metrics.connections.store(open.len(), Ordering::Relaxed);
-        let accepted = tokio::select! {
+        let report = |error| shared.warn(format_args!("failed to accept a connection: {error}"));
+        let (stream, address) = tokio::select! {
             biased;
-            Some(ended) = tasks.join_next_with_id() => {
-                open.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
+            () = gate.becomes(false), if !connections.is_empty() => {
+                connections.close_all();
                 continue;
             }
-            () = gate.becomes(false), if !open.is_empty() => {
-                open.drain().for_each(|(_, it)| it.task.abort());
-                continue;
-            }
-            accepted = socket.accept() => accepted,
-        };
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                shared.warn(format_args!("failed to accept a connection: {error}"));
-                sleep(Duration::from_millis(100)).await;
-                continue;
-            }
+            accepted = ottla_http::accept(&socket, report) => accepted,
         };
         if !gate.is_open() || !shared.has_descriptor_for(&stream) {
             continue;
         }
-        let limit = shared.settings.max_connections;
-        if open.len() >= limit
-            && let Some(closed) = least_important(&open).and_then(|id| open.remove(&id))
+        if let Some(closed) =
+            connections.spawn(address.ip(), |activity| establish(shared.clone(), stream, address, activity))
         {
-            closed.task.abort();
             shared.warn(format_args!(
-                "closing a connection from {} to accept another: ottla.schema.registry.max.connections is {limit}",
-                closed.peer
+                "closing a connection from {closed} to accept another: ottla.schema.registry.max.connections is {limit}"
             ));
         }
-        let activity = Arc::new(Activity(Mutex::new(Some(Instant::now() + SETUP_TIMEOUT))));
-        let task = tasks.spawn(establish(shared.clone(), stream, address, activity.clone()));
-        open.insert(task.id(), Open { peer: address.ip().to_canonical(), activity, task });
-        // In a flood, open connections are served and closed ones release their sockets before the next is accepted.
-        tokio::task::yield_now().await;
     }
 }
 
@@ -180,16 +118,10 @@ impl Shared {
 /// Runs the TLS handshake if the listener has one, and serves the connection.
 async fn establish(shared: Arc<Shared>, stream: TcpStream, address: SocketAddr, activity: Arc<Activity>) {
     let _ = stream.set_nodelay(true);
-    let client = |principal| Client {
-        shared: shared.clone(),
-        address,
-        host: java_address(address.ip()).into(),
-        principal,
-        login: LastLogin::default(),
-        activity: activity.clone(),
-    };
+    let _counted = shared.metrics.connections.clone();
+    let client = |principal| Client::new(shared.clone(), address, principal);
     let Some(security) = shared.security.as_ref().filter(|it| it.listener.protocol.uses_tls()) else {
-        return serve(stream, client(Principal::anonymous())).await;
+        return serve(stream, client(Principal::anonymous()), &activity).await;
     };
     // Until the broker is ready, the trust store may be one that a stored setting has replaced.
     if !shared.wait_until_ready().await {
@@ -205,7 +137,6 @@ async fn establish(shared: Arc<Shared>, stream: TcpStream, address: SocketAddr, 
         }
         Ok(Ok(None)) | Err(_) => return,
     };
-    *activity.0.lock() = Some(Instant::now() + SETUP_TIMEOUT);
     let presented = stream.get_ref().1.peer_certificates();
     let certificates = presented.and_then(|presented| ClientCertificates::of(security, presented));
     // As on the listener, a certificate names the principal only without SASL.
@@ -218,7 +149,7 @@ async fn establish(shared: Arc<Shared>, stream: TcpStream, address: SocketAddr, 
     tokio::select! {
         biased;
         why = revocation(certificates) => shared.log_failed_authentication(address, &why),
-        () = serve(stream, client(principal)) => {}
+        () = serve(stream, client(principal), &activity) => {}
     }
 }
 
@@ -227,17 +158,13 @@ async fn handshake(
     tls: &tls::Server,
     mut stream: TcpStream,
 ) -> std::io::Result<Option<TlsStream<TcpStream>>> {
-    const HANDSHAKE: u8 = 0x16;
     const USE_TLS: &[u8] =
         b"HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n\
         {\"error_code\":400,\"message\":\"this schema registry requires TLS; use https:// in its URL\"}";
-    let mut first = [0];
-    if stream.peek(&mut first).await.unwrap_or(0) == 0 {
-        return Ok(None);
-    }
-    if first[0] != HANDSHAKE {
+    let Ok(protocol) = Protocol::of(&stream).await else { return Ok(None) };
+    if protocol != Protocol::Tls {
         // Closing with unread bytes would reset the connection before the client has the response.
-        let _read = stream.read(&mut vec![0; MAX_HEAD_BYTES]).await?;
+        let _read = stream.read(&mut vec![0; LIMITS.head_bytes]).await?;
         stream.write_all(USE_TLS).await?;
         return Err(std::io::Error::other("the client is not using TLS; its URL must start with https://"));
     }
@@ -259,66 +186,15 @@ async fn revocation(certificates: Option<ClientCertificates>) -> String {
     }
 }
 
-async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, client: Client) {
+async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, client: Client, activity: &Arc<Activity>) {
     let client = &client;
-    let service = service_fn(move |request| async move {
+    let handle = move |request| async move {
         let started = Instant::now();
-        *client.activity.0.lock() = None;
         let (access, response) = exchange::respond(client, request).await;
-        let ended = Instant::now();
-        *client.activity.0.lock() = Some(ended + IDLE_TIMEOUT);
-        client.shared.metrics.record(access, response.status().as_u16(), ended - started);
-        Ok::<_, Infallible>(response)
-    });
-    let connection = http1::Builder::new()
-        .header_read_timeout(None)
-        .max_buf_size(MAX_HEAD_BYTES)
-        // A client may close its side after the request.
-        .half_close(true)
-        // A response is not copied, so its memory counts until it is written.
-        .writev(true)
-        .serve_connection(TokioIo::new(stream), service);
-    tokio::select! {
-        biased;
-        ended = connection => if let Err(error) = ended {
-            debug!("[SchemaRegistry] the connection from {} failed: {error}", client.address);
-        },
-        () = client.activity.expired() => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_address_with_the_most_connections_loses_its_longest_idle_one() {
-        let (now, mut open, mut ids) = (Instant::now(), HashMap::new(), Vec::new());
-        for (host, seconds) in [(1, Some(1)), (2, None), (2, Some(9)), (2, Some(5))] {
-            let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
-            let deadline = seconds.map(|seconds| now + Duration::from_secs(seconds));
-            ids.push(task.id());
-            open.insert(
-                task.id(),
-                Open {
-                    peer: [10, 0, 0, host].into(),
-                    activity: Arc::new(Activity(Mutex::new(deadline))),
-                    task,
-                },
-            );
-        }
-        for expected in [3, 2, 0, 1] {
-            assert_eq!(least_important(&open), Some(ids[expected]));
-            open.remove(&ids[expected]);
-        }
-    }
-
-    #[tokio::test]
-    async fn only_an_idle_connection_expires() {
-        let expires =
-            async |deadline, limit| timeout(limit, Activity(Mutex::new(deadline)).expired()).await.is_ok();
-        let moment = Duration::from_millis(10);
-        assert!(expires(Some(Instant::now() + moment), IDLE_TIMEOUT).await);
-        assert!(!expires(None, moment).await);
+        client.shared.metrics.record(access, response.status().as_u16(), started.elapsed());
+        response
+    };
+    if let Err(error) = ottla_http::serve_http1(stream, &LIMITS, activity, handle).await {
+        debug!("[SchemaRegistry] the connection from {} failed: {error}", client.address);
     }
 }

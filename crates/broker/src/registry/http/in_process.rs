@@ -69,6 +69,6 @@ async fn execute(
             .await
             .ok_or_else(|| unavailable("too many large requests are waiting"))??
     };
-    let client = Client::without_connection(shared, SocketAddr::new(address, 0));
+    let client = Client::new(shared, SocketAddr::new(address, 0), Principal::anonymous());
     Ok(authorization::execute(&client, principal.unwrap_or_else(Principal::anonymous), request).await)
 }

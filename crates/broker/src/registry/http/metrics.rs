@@ -1,7 +1,7 @@
 //! The metrics of the registry's REST API.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metrics::Histogram;
@@ -13,7 +13,8 @@ const KINDS: [&str; 4] = ["read_by_id", "read", "write", "other"];
 
 #[derive(Default)]
 pub(super) struct Metrics {
-    pub(super) connections: AtomicUsize,
+    /// Each open connection holds a clone.
+    pub(super) connections: Arc<()>,
     requests: Mutex<Requests>,
 }
 
@@ -44,7 +45,7 @@ impl Metrics {
             "ottla_schema_registry_requests_total",
             "Requests to the schema registry, by HTTP status.",
         );
-        sink(&CONNECTIONS, &[], self.connections.load(Ordering::Relaxed) as f64);
+        sink(&CONNECTIONS, &[], (Arc::strong_count(&self.connections) - 1) as f64);
         let by_status = self.requests.lock().by_status.clone();
         for (status, count) in by_status {
             sink(&REQUESTS, &[("status", &status.to_string())], count as f64);

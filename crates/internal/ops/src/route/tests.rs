@@ -95,7 +95,7 @@ impl LocalNode for UnsecuredNode {
 }
 
 fn shared_of(node: impl LocalNode) -> Arc<Shared> {
-    Shared::new(Names::new([]), Arc::new(node))
+    Shared::new(HostNames::new([]), Arc::new(node))
 }
 
 fn local_get(path: &str) -> Builder {
