@@ -17,6 +17,7 @@ mod pending_response;
 mod probe;
 pub mod producer;
 pub mod properties;
+pub mod reader;
 mod security;
 mod share_consumer;
 pub mod streams;

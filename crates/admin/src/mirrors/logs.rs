@@ -4,22 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::reader::{Chunk, Read};
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
-use ottla_protocol::wire::Records;
 use ottla_records::{BatchIter, ControlRecord, Entry};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::records::{self, Record, Status};
-use crate::error::{check, only};
-use crate::{Error, Offsets, Result, by_topic};
+use crate::error::only;
+use crate::{Error, Offsets, Result};
 
 /// How long a request is repeated while leaders change, or a remote segment is loaded.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,11 +21,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The size of the markers of about 3,000 open transactions.
 const MARKERS_BYTES: i32 = 256 << 10;
 
-/// The copy that a fetch reads if a segment is both local and uploaded. The request has it as its log start offset.
+/// The copy that a fetch reads if a segment is both local and uploaded.
 #[derive(Clone, Copy)]
 pub(super) enum Preferred {
-    Local = -1,
-    Uploaded = -2,
+    Local,
+    Uploaded,
 }
 
 /// Returns whether a request may succeed if it is sent again.
@@ -91,28 +85,10 @@ pub(super) async fn epoch_ends(
     epochs: &BTreeMap<TopicPartition, i32>,
 ) -> Result<BTreeMap<TopicPartition, (i32, i64)>> {
     retried(|| async {
-        let leaders = cluster.leaders(&epochs.keys().cloned().collect::<Vec<_>>()).await?;
-        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-        for (at, &leader_epoch) in epochs {
-            let leader = leaders.get(at).ok_or(Error::rejected(ErrorCode::UnknownTopicOrPartition, None))?;
-            let entry =
-                OffsetForLeaderPartition { partition: at.partition, current_leader_epoch: -1, leader_epoch };
-            by_leader.entry(*leader).or_default().push((at, entry));
-        }
         let mut found = BTreeMap::new();
-        for (leader, entries) in by_leader {
-            let topics =
-                by_topic(entries).map(|(topic, partitions)| OffsetForLeaderTopic { topic, partitions });
-            let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() };
-            for topic in cluster.node(leader, &request).await?.topics {
-                for it in topic.partitions {
-                    check(it.error_code, None)?;
-                    if it.leader_epoch >= 0 && it.end_offset >= 0 {
-                        let at = TopicPartition::new(topic.topic.as_str(), it.partition);
-                        found.insert(at, (it.leader_epoch, it.end_offset));
-                    }
-                }
-            }
+        for (at, end) in cluster.epoch_ends(epochs).await? {
+            let (epoch, offset) = end.map_err(|code| Error::rejected(code, None))?;
+            found.extend((epoch >= 0 && offset >= 0).then_some((at, (epoch, offset))));
         }
         Ok(found)
     })
@@ -162,34 +138,10 @@ impl Log {
         max_bytes: i32,
         isolation: Isolation,
         copy: Preferred,
-    ) -> Result<PartitionData> {
-        let partition = FetchPartition {
-            partition: self.at.partition,
-            fetch_offset: offset,
-            log_start_offset: copy as i64,
-            partition_max_bytes: max_bytes,
-            ..Default::default()
-        };
-        let topic = FetchTopic {
-            topic: self.at.topic.to_string(),
-            topic_id: self.topic_id,
-            partitions: vec![partition],
-        };
-        let request = FetchRequest {
-            isolation_level: isolation as i8,
-            max_wait_ms: 500,
-            // No caller waits for new records.
-            min_bytes: 0,
-            max_bytes,
-            topics: vec![topic],
-            ..Default::default()
-        };
-        let leaders = self.cluster.leaders(std::slice::from_ref(&self.at)).await?;
-        let response = self.cluster.node(only(leaders.into_values().collect())?, &request).await?;
-        check(response.error_code, None)?;
-        let data = only(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())?;
-        check(data.error_code, None)?;
-        Ok(data)
+    ) -> Result<Chunk> {
+        let prefers_uploaded = matches!(copy, Preferred::Uploaded);
+        let read = Read { prefers_uploaded, ..Read::new(self.at.clone(), self.topic_id, offset, max_bytes) };
+        self.cluster.fetch(read, isolation).await?.map_err(|code| Error::rejected(code, None))
     }
 
     /// Returns the aborted transactions that began before `offset` and ended at or after it: the first offset, by producer ID. That
@@ -198,13 +150,13 @@ impl Log {
         let fetched = retried(|| async {
             let data =
                 self.fetch_once(offset, MARKERS_BYTES, Isolation::ReadCommitted, Preferred::Local).await?;
-            let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
-            if bytes.is_empty() && data.last_stable_offset > offset {
+            if data.bytes.is_empty() && data.end > offset {
                 return Err(no_batch());
             }
-            let mut aborted: BTreeMap<_, _> = leading_aborts(&bytes).into_iter().map(|id| (id, 0)).collect();
-            let listed = data.aborted_transactions.iter().flatten().filter(|it| it.first_offset < offset);
-            aborted.extend(listed.map(|it| (it.producer_id, it.first_offset)));
+            let mut aborted: BTreeMap<_, _> =
+                leading_aborts(&data.bytes).into_iter().map(|id| (id, 0)).collect();
+            let listed = data.aborted.iter().filter(|(first, _)| *first < offset);
+            aborted.extend(listed.map(|&(first, producer)| (producer, first)));
             Ok(aborted)
         });
         fetched
@@ -224,8 +176,7 @@ impl Log {
         max_bytes: i32,
     ) -> Result<(Bytes, i64)> {
         let fetched = retried(|| async {
-            let data = self.fetch_once(offset, max_bytes, Isolation::ReadUncommitted, copy).await?;
-            let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+            let bytes = self.fetch_once(offset, max_bytes, Isolation::ReadUncommitted, copy).await?.bytes;
             let (mut size, mut end) = (0, offset);
             while let Ok(entry) = Entry::parse(&bytes[size..]) {
                 (size, end) = (size + entry.bytes().len(), entry.last_offset().saturating_add(1));

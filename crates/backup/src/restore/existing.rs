@@ -1,19 +1,13 @@
 //! Topics that the destination has already: empty ones are taken over, and restored ones are recognised.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ottla_admin::import::{Destination, DestinationTopic};
-use ottla_client::{Cluster, TopicPartition};
+use ottla_client::reader::Read;
+use ottla_client::{Cluster, Isolation, TopicPartition};
 use ottla_import::command::Report;
 use ottla_import::mirror::inspect_leaders;
 use ottla_import::{EPOCH_JUMP, ImportState, PartitionPoint, Phase, TopicChange};
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::offset_for_leader_epoch_request::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
-use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
-use ottla_protocol::wire::Records;
 use ottla_records::Entry;
 use uuid::Uuid;
 
@@ -22,6 +16,8 @@ use crate::{Error, ErrorKind, Result};
 
 /// The time that the leaders get to learn that a topic is read-only.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that a leader gets to load a batch from tiered storage, or to advance its high watermark after an election.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the leaders' reports, by partition index.
 pub(super) async fn inspect(
@@ -60,26 +56,16 @@ pub(super) async fn is_released_at(
     if reports.len() < points.len() || !reports.iter().zip(points).all(is_plausible) {
         return Ok(false);
     }
-    let failed = || Error::cluster(format!("inspect the topic {name}"));
-    let partitions: Vec<_> = (0..points.len() as i32).map(|index| TopicPartition::new(name, index)).collect();
-    let mut by_leader: BTreeMap<i32, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
-    for (at, leader) in cluster.leaders(&partitions).await.map_err(failed())? {
-        let leader_epoch = reports[at.partition as usize].leader_epoch - 2 * EPOCH_JUMP;
-        let wanted =
-            OffsetForLeaderPartition { partition: at.partition, current_leader_epoch: -1, leader_epoch };
-        by_leader.entry(leader).or_default().push(wanted);
-    }
-    let mut ends = BTreeMap::new();
-    for (leader, partitions) in by_leader {
-        let topics = vec![OffsetForLeaderTopic { topic: name.to_owned(), partitions }];
-        let response = cluster.node(leader, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await;
-        let found = response.map_err(failed())?.topics.into_iter().flat_map(|topic| topic.partitions);
-        ends.extend(found.filter(|it| it.error_code == 0).map(|it| (it.partition, it.end_offset)));
-    }
+    let at = |index| TopicPartition::new(name, index);
+    let epochs = (0..)
+        .zip(&reports[..points.len()])
+        .map(|(index, report)| (at(index), report.leader_epoch - 2 * EPOCH_JUMP));
+    let ends = cluster
+        .epoch_ends(&epochs.collect())
+        .await
+        .map_err(Error::cluster(format!("inspect the topic {name}")))?;
     // A partition without copied batches has no such boundary after its log start offset.
-    let matches = |(index, point): (i32, &PartitionPoint)| {
-        ends.get(&index).is_some_and(|end| (*end).max(point.log_start) == point.end_offset)
-    };
+    let matches = |(index, point): (i32, &PartitionPoint)| matches!(ends.get(&at(index)), Some(Ok((_, end))) if (*end).max(point.log_start) == point.end_offset);
     Ok((0..).zip(points).all(matches))
 }
 
@@ -119,23 +105,21 @@ pub(super) async fn batch_at(
     offset: i64,
 ) -> Result<Fingerprint> {
     let action = format!("compare the existing topic {} with the backup", at.topic);
-    let partition = FetchPartition {
-        partition: at.partition,
-        fetch_offset: offset,
-        partition_max_bytes: 1,
-        ..Default::default()
-    };
-    let topics = vec![FetchTopic { topic: at.topic.to_string(), topic_id, partitions: vec![partition] }];
-    let request =
-        FetchRequest { max_wait_ms: 5_000, min_bytes: 1, max_bytes: 1, topics, ..Default::default() };
-    let leaders = cluster.leaders(&[at]).await.map_err(Error::cluster(&action))?;
-    let leader = leaders.into_values().next().ok_or("it has no leader").map_err(Error::cluster(&action))?;
-    let response = cluster.node(leader, &request).await.map_err(Error::cluster(&action))?;
-    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-    let found = data.and_then(|data| Fingerprint::of(data.records.as_ref().and_then(Records::as_bytes)?));
-    found
-        .ok_or("its leader has returned no batch; that needs READ on the topic")
-        .map_err(Error::cluster(&action))
+    let start = Instant::now();
+    loop {
+        let chunk =
+            cluster.fetch(Read::new(at.clone(), topic_id, offset, 1), Isolation::ReadUncommitted).await;
+        let chunk = chunk
+            .map_err(Error::cluster(&action))?
+            .map_err(|code| format!("Fetch failed with {}; it needs READ on the topic", code.name()));
+        if let Some(found) = Fingerprint::of(&chunk.map_err(Error::cluster(&action))?.bytes) {
+            return Ok(found);
+        }
+        if start.elapsed() > LOAD_TIMEOUT {
+            return Err(Error::cluster(&action)("its leader has returned no batch"));
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// Makes an empty topic read-only and moves it to the phase `Copying`. If a record arrives first, it makes the topic an ordinary

@@ -6,6 +6,7 @@ pub mod problem;
 pub mod recovery;
 pub mod report;
 pub mod scram;
+pub mod transaction;
 
 pub use metrics::{
     Family, HistogramSample, HistogramSink, MetricSample, MetricSink, MetricType, bool_gauge, counter, gauge,

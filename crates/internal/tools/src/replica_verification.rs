@@ -10,12 +10,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_cli::args::jopt::Parser;
 use ottla_cli::runtime::{self, Out, Stop};
+use ottla_client::reader::{Fetch, Read};
 use ottla_client::{Cluster, Isolation, OffsetSpec, TaskSet, TopicPartition, exception};
 use ottla_pattern::JavaPattern;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use ottla_protocol::messages::{FetchRequest, FetchResponse};
-use ottla_protocol::wire::Records;
+use ottla_protocol::messages::FetchRequest;
 use ottla_records::BatchIter;
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -26,8 +25,8 @@ const ABOUT: &str = "Validate that all replicas for a set of topics have the sam
 const LOGGER: &str = "org.apache.kafka.tools.ReplicaVerificationTool";
 /// The replica ID of a debugging consumer, which may fetch from any replica.
 const DEBUGGING_CONSUMER: i32 = -2;
-/// The first Fetch version that uses topic IDs.
-const TOPIC_IDS_FROM: i16 = 13;
+/// The first Fetch version that has the replica ID in `ReplicaState`.
+const REPLICA_STATE_FROM: i16 = 15;
 /// The backoff after a failed fetch.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -239,73 +238,22 @@ async fn fetch(
 ) -> Result<Fetched, ()> {
     let connection = cluster.connection(broker).await.map_err(drop)?;
     let version = connection.version_of::<FetchRequest>().map_err(drop)?;
-    let mut topics: Vec<FetchTopic> = Vec::new();
-    for state in own {
-        if topics.last().is_none_or(|topic| topic.topic != *state.at.topic) {
-            topics.push(FetchTopic {
-                topic: state.at.topic.to_string(),
-                topic_id: state.topic_id,
-                partitions: Vec::new(),
-            });
-        }
-        let topic = topics.last_mut().expect("a topic was just pushed");
-        topic.partitions.push(FetchPartition {
-            partition: state.at.partition,
-            current_leader_epoch: -1,
-            fetch_offset: state.offset,
-            last_fetched_epoch: -1,
-            partition_max_bytes: fetch_size,
-            ..FetchPartition::default()
-        });
+    let read = |state: &PartitionState| Read::new(state.at.clone(), state.topic_id, state.offset, fetch_size);
+    let fetch = Fetch { max_wait_ms, min_bytes: 1, ..Fetch::new(own.iter().map(read).collect()) };
+    let mut request = fetch.request();
+    match version {
+        ..REPLICA_STATE_FROM => request.replica_id = DEBUGGING_CONSUMER,
+        _ => request.replica_state.replica_id = DEBUGGING_CONSUMER,
     }
-    if version >= TOPIC_IDS_FROM {
-        topics.iter_mut().for_each(|topic| topic.topic.clear());
-    } else {
-        topics.iter_mut().for_each(|topic| topic.topic_id = Uuid::nil());
-    }
-    let request = FetchRequest {
-        replica_id: if version >= 15 { -1 } else { DEBUGGING_CONSUMER },
-        replica_state: ReplicaState {
-            replica_id: if version >= 15 { DEBUGGING_CONSUMER } else { -1 },
-            replica_epoch: -1,
-        },
-        max_wait_ms,
-        min_bytes: 1,
-        max_bytes: i32::MAX,
-        session_id: 0,
-        // A sessionless fetch.
-        session_epoch: -1,
-        topics,
-        ..FetchRequest::default()
-    };
-    let response = connection.call_at(version, &request).await.map_err(drop)?;
-    Ok(parts(response, own))
-}
-
-fn parts(response: FetchResponse, own: &[PartitionState]) -> Fetched {
-    let (mut parts, mut has_error) = (Vec::new(), false);
-    for topic in response.responses {
-        let mut known = own.iter().filter(|state| match topic.topic_id.is_nil() {
-            true => topic.topic == *state.at.topic,
-            false => topic.topic_id == state.topic_id,
-        });
-        let Some(name) = known.next().map(|state| state.at.topic.clone()) else { continue };
-        for partition in topic.partitions {
-            let at = TopicPartition::new(name.clone(), partition.partition_index);
-            if let Some(code) =
-                ErrorCode::from_i16(partition.error_code).filter(|code| *code != ErrorCode::None)
-            {
-                runtime::warn(format_args!("{at}: {}", exception::message(code)));
-                has_error = true;
-            }
-            let records = match partition.records {
-                Some(Records::Bytes(bytes)) => bytes,
-                _ => Bytes::new(),
-            };
-            parts.push((at, Part { high_watermark: partition.high_watermark, records }));
-        }
-    }
-    (parts, has_error)
+    let chunks = fetch.chunks(connection.call_at(version, &request).await.map_err(drop)?).map_err(drop)?;
+    let has_error = chunks.iter().any(|(_, chunk)| chunk.is_err());
+    let parts = chunks.into_iter().filter_map(|(at, chunk)| {
+        let chunk = chunk
+            .inspect_err(|code| runtime::warn(format_args!("{at}: {}", exception::message(*code))))
+            .ok()?;
+        Some((at, Part { high_watermark: chunk.end, records: chunk.bytes }))
+    });
+    Ok((parts.collect(), has_error))
 }
 
 /// A difference between replicas.

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::{Backoff, Connection, Peer, Peers};
+use ottla_client::reader::{Fetch, Read};
+use ottla_client::{Backoff, Connection, Peer, Peers, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
-    DescribeConfigsRequest, DescribeGroupsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest,
+    DescribeConfigsRequest, DescribeGroupsRequest, ListOffsetsRequest, ProduceRequest,
 };
 use ottla_protocol::wire::{Records, Request};
 use ottla_registry::consistency::{Failure, Position, Reply, Route, may_be_writer};
@@ -112,16 +112,19 @@ impl Brokers {
     }
 
     /// Checks the error code of a request that needs `operation` on the topic.
-    fn check(&self, (api, operation): (&str, &str), broker: i32, code: i16) -> Result<(), Reply> {
-        let failed = || format!("{api} to broker {broker} failed with {}", error_name(code));
-        match ErrorCode::from_i16(code) {
-            Some(ErrorCode::None) => Ok(()),
-            Some(ErrorCode::TopicAuthorizationFailed) => Err(refused(
-                Failure::STORE,
-                format!("{}; allow the brokers' principal {operation} on the topic {}", failed(), self.topic),
-            )),
-            _ => Err(Reply::Failed(failed())),
+    fn check(&self, request: (&str, &str), broker: i32, code: i16) -> Result<(), Reply> {
+        if code == 0 { Ok(()) } else { Err(self.failure(request, broker, code)) }
+    }
+
+    fn failure(&self, (api, operation): (&str, &str), broker: i32, code: i16) -> Reply {
+        let failed = format!("{api} to broker {broker} failed with {}", error_name(code));
+        if code != ErrorCode::TopicAuthorizationFailed.code() {
+            return Reply::Failed(failed);
         }
+        refused(
+            Failure::STORE,
+            format!("{failed}; allow the brokers' principal {operation} on the topic {}", self.topic),
+        )
     }
 
     pub(super) async fn fetch(
@@ -130,38 +133,24 @@ impl Brokers {
         position: Position,
         may_wait: bool,
     ) -> Result<Reply, Reply> {
-        const API: (&str, &str) = ("Fetch", "Read");
-        let partition = FetchPartition {
-            current_leader_epoch: route.leader_epoch,
-            fetch_offset: position.offset,
+        let read = Read {
+            leader_epoch: route.leader_epoch,
             last_fetched_epoch: position.leader_epoch,
-            partition_max_bytes: FETCH_BYTES,
-            ..Default::default()
+            ..Read::new(TopicPartition::new(&*self.topic, 0), route.topic_id, position.offset, FETCH_BYTES)
         };
-        let request = FetchRequest {
-            max_wait_ms: if may_wait { MAX_WAIT_MS } else { 0 },
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES,
-            topics: vec![FetchTopic {
-                topic: self.topic.clone(),
-                topic_id: route.topic_id,
-                partitions: vec![partition],
-            }],
-            ..Default::default()
-        };
-        let response = self.call((&self.fetches, RECORDS_TIMEOUT), route.broker, &request).await?;
-        self.check(API, route.broker, response.error_code)?;
-        let data = only(response.responses.into_iter().flat_map(|topic| topic.partitions))?;
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-            let start = self.offset(route, CONSUMER, EARLIEST).await?;
-            return Ok(Reply::OutOfRange { start, end: self.high_watermark(route).await? });
+        let max_wait_ms = if may_wait { MAX_WAIT_MS } else { 0 };
+        let fetch = Fetch { max_wait_ms, min_bytes: 1, max_bytes: FETCH_BYTES, ..Fetch::new(vec![read]) };
+        let response = self.call((&self.fetches, RECORDS_TIMEOUT), route.broker, &fetch.request()).await?;
+        let failure = |code: ErrorCode| self.failure(("Fetch", "Read"), route.broker, code.code());
+        match only(fetch.chunks(response).map_err(failure)?)?.1 {
+            Ok(chunk) if chunk.has_diverged => Ok(Reply::Diverged),
+            Ok(chunk) => Ok(Reply::Fetched { records: chunk.bytes, high_watermark: chunk.end }),
+            Err(ErrorCode::OffsetOutOfRange) => {
+                let start = self.offset(route, CONSUMER, EARLIEST).await?;
+                Ok(Reply::OutOfRange { start, end: self.high_watermark(route).await? })
+            }
+            Err(code) => Err(failure(code)),
         }
-        self.check(API, route.broker, data.error_code)?;
-        if data.diverging_epoch.end_offset >= 0 {
-            return Ok(Reply::Diverged);
-        }
-        let records = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
-        Ok(Reply::Fetched { records, high_watermark: data.high_watermark })
     }
 
     /// A Fetch response may have an older high watermark after an election. ListOffsets fails instead (KIP-207).

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_client::TopicPartition;
+use ottla_client::reader::{Chunk, Fetch, Read};
 use ottla_config::TieredConfig;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_records::{BatchIter, Decompressor};
 use ottla_tiering::{METADATA_TOPIC, MetadataRecord, RecordError};
 use tokio::task::JoinSet;
@@ -21,7 +20,7 @@ use super::{BACKOFF, RemoteLogMetadata};
 use crate::controller::ControllerHost;
 use crate::lifecycle::supervise::Supervised;
 use crate::tier::manager::millis;
-use crate::tier::peers::{BrokerClient, CONSUMER, EARLIEST, LATEST, Route, check};
+use crate::tier::peers::{BrokerClient, CONSUMER, EARLIEST, LATEST, Route};
 
 /// A consumer's default. A longer poll would dominate the brokers' Fetch latency metrics.
 const MAX_WAIT_MS: i32 = 500;
@@ -111,31 +110,25 @@ impl RemoteLogMetadata {
         routes: &[Route],
         errors: &mut BTreeMap<i32, String>,
     ) -> Result<(), String> {
-        let partition = |route: &Route| FetchPartition {
-            partition: route.partition,
-            current_leader_epoch: route.leader_epoch,
-            fetch_offset: self.state.read().cache.position(route.partition),
-            partition_max_bytes: PARTITION_BYTES,
-            ..Default::default()
+        let read = |route: &Route| {
+            let (at, offset) = (
+                TopicPartition::new(METADATA_TOPIC, route.partition),
+                self.state.read().cache.position(route.partition),
+            );
+            Read { leader_epoch: route.leader_epoch, ..Read::new(at, topic_id, offset, PARTITION_BYTES) }
         };
         let has_targets = routes.iter().all(|route| self.state.read().target(route.partition).is_some());
         let max_wait_ms = MAX_WAIT_MS.min(self.replicas.static_config().requests.timeout_ms / 2);
-        let request = FetchRequest {
+        let fetch = Fetch {
             max_wait_ms: if has_targets { max_wait_ms } else { 0 },
             min_bytes: 1,
             max_bytes: RESPONSE_BYTES,
-            topics: vec![FetchTopic {
-                topic: METADATA_TOPIC.to_owned(),
-                topic_id,
-                partitions: routes.iter().map(partition).collect(),
-            }],
-            ..Default::default()
+            ..Fetch::new(routes.iter().map(read).collect())
         };
-        let response = client.call(routes[0].leader, &request).await?;
-        check("Fetch", response.error_code)?;
-        for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-            if let Some(route) = routes.iter().find(|route| route.partition == data.partition_index)
-                && let Err(why) = self.apply_response(client, *route, &data).await
+        let response = client.call(routes[0].leader, &fetch.request()).await?;
+        for (at, chunk) in fetch.chunks(response).map_err(fetch_failure)? {
+            if let Some(route) = routes.iter().find(|route| route.partition == at.partition)
+                && let Err(why) = self.apply_response(client, *route, chunk).await
             {
                 errors.insert(route.partition, why);
             }
@@ -147,11 +140,11 @@ impl RemoteLogMetadata {
         &self,
         client: &BrokerClient,
         route: Route,
-        data: &PartitionData,
+        chunk: Result<Chunk, ErrorCode>,
     ) -> Result<(), String> {
         let index = route.partition;
         let position = self.state.read().cache.position(index);
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+        if matches!(chunk, Err(ErrorCode::OffsetOutOfRange)) {
             let start = client.list_offset(METADATA_TOPIC, route, CONSUMER, EARLIEST).await?;
             info!(
                 "offset {position} of {METADATA_TOPIC}-{index} does not exist; reading from offset {start}"
@@ -159,9 +152,7 @@ impl RemoteLogMetadata {
             self.update(|state| state.jump(index, start));
             return Ok(());
         }
-        check("Fetch", data.error_code)?;
-        let bytes = data.records.as_ref().and_then(|records| records.as_bytes());
-        let decoded = decode(bytes.map_or(&[], |bytes| &bytes[..]), index, position)?;
+        let decoded = decode(&chunk.map_err(fetch_failure)?.bytes, index, position)?;
         if decoded.next > position {
             self.update(|state| state.apply(index, decoded));
             self.is_unsaved.store(true, Ordering::Release);
@@ -173,6 +164,10 @@ impl RemoteLogMetadata {
         }
         Ok(())
     }
+}
+
+fn fetch_failure(code: ErrorCode) -> String {
+    format!("Fetch failed with {}", code.name())
 }
 
 /// The content of some batches.

@@ -5,17 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use hyper::StatusCode;
 use ottla_base::sort::CollectBTree;
-use ottla_client::{Cluster, TaskSet, exception};
+use ottla_client::reader::{self, Chunk, Fetch};
+use ottla_client::{Cluster, Isolation, TaskSet, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use uuid::Uuid;
 
-use super::batches::Chunk;
 use super::merge::{Extent, Plan, Read};
 use crate::api::ApiError;
 
@@ -25,8 +23,6 @@ const LATEST: i64 = -1;
 /// The timestamp that requests the first offset on the leader's disk (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
 const LIST_OFFSETS_TIMEOUT_MS: i32 = 4_000;
-/// The first version of Fetch that identifies topics by ID.
-const TOPIC_IDS_FROM: i16 = 13;
 
 /// A result for each partition. The error is the reason why the partition is unavailable.
 pub(super) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
@@ -145,63 +141,41 @@ impl TopicLog {
 
     /// Sends one Fetch. A partition is missing from the result if a quota throttled the response.
     pub(super) async fn fetch(&self, plan: &Plan) -> Result<ByPartition<Chunk>, ApiError> {
-        let partitions: Vec<FetchPartition> = plan
-            .reads
-            .iter()
-            .map(|read| FetchPartition {
-                partition: read.partition,
-                fetch_offset: read.from,
-                partition_max_bytes: read.max_bytes,
-                ..FetchPartition::default()
-            })
-            .collect();
-        let response = async {
-            let connection = self.cluster.connection(plan.leader).await.map_err(|why| why.to_string())?;
-            let version = connection.version_of::<FetchRequest>().map_err(|why| why.to_string())?;
-            let topic = match version >= TOPIC_IDS_FROM {
-                true => FetchTopic { topic: String::new(), topic_id: self.id, partitions },
-                false => FetchTopic { topic: self.name.clone(), topic_id: Uuid::nil(), partitions },
-            };
-            // The connection is shared with the rest of the console, so the broker must not wait for new records.
-            let request = FetchRequest {
-                max_wait_ms: 0,
-                isolation_level: plan.is_committed.into(),
-                topics: vec![topic],
-                ..FetchRequest::default()
-            };
-            connection.call_at(version, &request).await.map_err(|why| why.to_string())
+        let read = |read: &Read| {
+            reader::Read::new(
+                TopicPartition::new(&*self.name, read.partition),
+                self.id,
+                read.from,
+                read.max_bytes,
+            )
         };
-        let response = response.await.map_err(|why| unreachable_leader(plan.leader, why));
-        let response = match response.and_then(|response| checked(response.error_code).map(|()| response)) {
-            Ok(response) => response,
+        let isolation = if plan.is_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        // The connection is shared with the rest of the console, so the broker must not wait for new records.
+        let fetch = Fetch { isolation, ..Fetch::new(plan.reads.iter().map(read).collect()) };
+        let chunks = async {
+            let connection = self
+                .cluster
+                .connection(plan.leader)
+                .await
+                .map_err(|why| unreachable_leader(plan.leader, why))?;
+            let response = connection
+                .call(&fetch.request())
+                .await
+                .map_err(|why| unreachable_leader(plan.leader, why))?;
+            fetch.chunks(response).map_err(described)
+        };
+        let chunks = match chunks.await {
+            Ok(chunks) => chunks,
             Err(why) => {
                 return Ok(plan.reads.iter().map(|read| (read.partition, Err(why.clone()))).collect());
             }
         };
-        let mut chunks = ByPartition::new();
-        let mut is_first = true;
-        for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-            if data.error_code == ErrorCode::TopicAuthorizationFailed.code() {
-                let why = format!(
-                    "you are not authorized to read {}: that needs the Read ACL on the topic",
-                    self.name
-                );
-                return Err(ApiError::new(StatusCode::FORBIDDEN, why));
-            }
-            let bytes: Bytes =
-                data.records.and_then(|records| records.as_bytes().cloned()).unwrap_or_default();
-            let aborted = data.aborted_transactions.unwrap_or_default();
-            let chunk = Chunk {
-                aborted: aborted.iter().map(|aborted| (aborted.first_offset, aborted.producer_id)).collect(),
-                is_committed: plan.is_committed,
-                end: if plan.is_committed { data.last_stable_offset } else { data.high_watermark },
-                is_first,
-                bytes,
-            };
-            is_first &= chunk.bytes.is_empty();
-            chunks.insert(data.partition_index, checked(data.error_code).map(|()| chunk));
+        if chunks.iter().any(|(_, chunk)| matches!(chunk, Err(ErrorCode::TopicAuthorizationFailed))) {
+            let why =
+                format!("you are not authorized to read {}: that needs the Read ACL on the topic", self.name);
+            return Err(ApiError::new(StatusCode::FORBIDDEN, why));
         }
-        Ok(chunks)
+        Ok(chunks.into_iter().map(|(at, chunk)| (at.partition, chunk.map_err(described))).collect())
     }
 
     /// Removes the chunks that are empty because the leader is still loading them from tiered storage, and returns
@@ -230,12 +204,17 @@ impl TopicLog {
 fn checked(code: i16) -> Result<(), String> {
     match ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
-        ErrorCode::OffsetOutOfRange => Err("records were deleted while they were being read".to_owned()),
-        ErrorCode::UnknownServerError => Err(
-            "the leader returned UNKNOWN_SERVER_ERROR; see its log, or the Tiered storage tab of a tiered topic".to_owned(),
-        ),
-        code => Err(exception::message(code).to_owned()),
+        code => Err(described(code)),
     }
+}
+
+fn described(code: ErrorCode) -> String {
+    match code {
+        ErrorCode::OffsetOutOfRange => "records were deleted while they were being read",
+        ErrorCode::UnknownServerError => "the leader returned UNKNOWN_SERVER_ERROR; see its log, or the Tiered storage tab of a tiered topic",
+        code => exception::message(code),
+    }
+    .to_owned()
 }
 
 fn no_response() -> String {

@@ -9,11 +9,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use ottla_client::reader::{Chunk, FetchedBatch, TransactionOutcome};
 use ottla_records::{Decompressor, Record, RecordIter};
 
-use super::batches::{BatchBody, Chunk, FetchedBatch, MAX_DECOMPRESSED_BYTES};
+use super::batches::{BatchBody, MAX_DECOMPRESSED_BYTES, open};
 use super::filter::Filter;
-use super::record::{RecordRow, TransactionOutcome};
+use super::record::RecordRow;
 use crate::schemas::{Decoders, NamedSchemas};
 
 /// The limit on the bytes that one Fetch requests.
@@ -287,7 +288,7 @@ impl Merge {
                     opened.reach = (if is_backward { batch.next } else { batch.first }).clamp(low, high);
                     break;
                 }
-                let body = batch.open(&mut decompressor);
+                let body = open(&batch, &mut decompressor);
                 opened_bytes += body.as_ref().map_or(MAX_DECOMPRESSED_BYTES / 4, |(_, body)| body.len());
                 let count = batch.header.map_or(1, |header| header.count.max(0).into());
                 records = records.saturating_add((batch.next.min(high) - batch.first.max(low)).min(count));
@@ -430,7 +431,7 @@ fn cover(
     is_backward: bool,
 ) -> Result<Option<(Vec<FetchedBatch>, i64)>, String> {
     lane.max_bytes = read.max_bytes.saturating_mul(4).min(MAX_READ_BYTES);
-    let mut batches = chunk.split()?;
+    let mut batches = chunk.split().map_err(|error| format!("the log is corrupt: {error}"))?;
     batches.retain(|batch| batch.next > read.from);
     let fetched_to = match batches.last() {
         Some(last) => last.next,

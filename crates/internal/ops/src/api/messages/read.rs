@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_client::TopicPartition;
+use ottla_client::reader::Chunk;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::Origin;
-use super::batches::Chunk;
 use super::log::{ByPartition, TopicLog};
 use super::merge::{Extent, Lane, Merge, Plan, Selection};
 use super::record::RecordRow;
@@ -283,8 +283,14 @@ mod tests {
     #[test]
     fn only_a_partition_that_keeps_loading_fails() {
         let (mut loading, start) = (Loading::default(), Instant::now());
-        let chunk =
-            Chunk { bytes: "batch".into(), aborted: Vec::new(), is_committed: true, end: 9, is_first: true };
+        let chunk = Chunk {
+            bytes: "batch".into(),
+            aborted: Vec::new(),
+            is_committed: true,
+            end: 9,
+            is_first: true,
+            has_diverged: false,
+        };
         let mut chunks = ByPartition::new();
         loading.update(vec![0, 1], &mut chunks, start);
         loading.update(vec![0], &mut [(1, Ok(chunk))].into(), start);

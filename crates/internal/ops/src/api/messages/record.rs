@@ -3,27 +3,15 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_admin::registry::Part;
+use ottla_client::reader::{FetchedBatch, TransactionOutcome};
 use ottla_records::{BatchHeader, Compression, Record, TimestampType};
 use serde::{Serialize, Serializer};
 
-use super::batches::{FetchedBatch, MAX_DECOMPRESSED_BYTES};
+use super::batches::MAX_DECOMPRESSED_BYTES;
 use crate::schemas::{Decoders, SchemaFormat};
 
 /// The size that a record or a header counts for in addition to its data.
 const OVERHEAD_BYTES: usize = 64;
-
-/// The outcome of the transaction that wrote a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub(super) enum TransactionOutcome {
-    Committed,
-    Aborted,
-    /// Neither committed nor aborted yet.
-    Open,
-    /// The record is after the last stable offset, and no marker follows it closely. It may be open or aborted.
-    Unstable,
-}
 
 /// A record, or a placeholder for a batch that cannot be read.
 #[derive(Debug, Clone, Serialize)]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_base::sort::StableSort;
+use ottla_client::reader::TransactionOutcome;
 use serde::{Deserialize, Serialize};
 
 use super::Origin;
@@ -10,7 +11,7 @@ use super::filter::Filter;
 use super::log::TopicLog;
 use super::merge::Selection;
 use super::read::{PageRequest, Positions, read};
-use super::record::{RecordField, RecordRow, TransactionOutcome};
+use super::record::{RecordField, RecordRow};
 use crate::api::{ApiError, Call};
 
 /// The time limit for reading. Records found by then are returned.

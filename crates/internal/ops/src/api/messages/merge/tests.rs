@@ -62,7 +62,14 @@ impl Log {
         }
         let aborted = self.aborted.iter().filter(|(.., marker)| *marker >= read.from);
         let aborted = aborted.map(|(first, producer, _)| (*first, *producer)).collect();
-        Chunk { bytes: bytes.into(), aborted, is_committed: true, end: self.end, is_first }
+        Chunk {
+            bytes: bytes.into(),
+            aborted,
+            is_committed: true,
+            end: self.end,
+            is_first,
+            has_diverged: false,
+        }
     }
 }
 
