@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use ottla_records::Record;
 use ottla_schemas::{Format, Schema, split_frame};
 use uuid::Uuid;
 
@@ -20,6 +21,11 @@ impl Part {
     /// The subject of this part of a topic's records under `TopicNameStrategy`.
     pub fn subject(self, topic: &str) -> String {
         format!("{topic}-{self}")
+    }
+
+    /// Returns this part of a record.
+    pub fn of<'a>(self, record: &Record<'a>) -> Option<&'a [u8]> {
+        if self == Part::Key { record.key } else { record.value }
     }
 
     fn header(self) -> &'static [u8] {
@@ -46,6 +52,12 @@ pub enum SchemaId {
     Guid(Uuid),
 }
 
+impl From<i32> for SchemaId {
+    fn from(id: i32) -> SchemaId {
+        SchemaId::Number(id)
+    }
+}
+
 impl fmt::Display for SchemaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -69,6 +81,11 @@ pub struct Framed<'a> {
 }
 
 impl<'a> Framed<'a> {
+    /// Finds the schema of a record's key or value.
+    pub fn of(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
+        Framed::find(part, part.of(record)?, record.headers.iter().map(|header| (header.key, header.value)))
+    }
+
     /// Finds the schema of `bytes`, given the names and values of the record's headers. As in Confluent's deserializers,
     /// the last header `__key_schema_id` or `__value_schema_id` takes precedence over the first bytes.
     pub fn find(

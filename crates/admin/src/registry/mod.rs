@@ -1,7 +1,8 @@
-//! A client of a schema registry with Confluent's REST API, and the places where a record names its schema. It needs the
+//! A client of a schema registry with Confluent's REST API, and the decoding of records with its schemas. It needs the
 //! feature `schema-registry`.
 
 mod client;
+mod decoders;
 mod framing;
 mod subjects;
 #[cfg(test)]
@@ -9,5 +10,6 @@ mod tests;
 mod types;
 
 pub use client::{Credentials, RegistryClient, RegistryError, SettingNames, Transport, subject_path};
+pub use decoders::{Decoded, Decoders, Loaded, NamedSchemas, SubjectIds, Undecoded};
 pub use framing::{Framed, Part, SchemaId};
 pub use types::{Reference, SchemaSource, SubjectConfig, Version};

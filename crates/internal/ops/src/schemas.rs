@@ -4,7 +4,6 @@
 //! module check access. The node's own registry also authorizes each request itself, so each user has their own entries.
 
 mod cache;
-mod decoders;
 #[cfg(test)]
 pub(crate) mod tests;
 mod types;
@@ -18,7 +17,8 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_admin::registry::{
-    Credentials, Part, RegistryClient, RegistryError, SchemaId, SchemaSource, SettingNames, Transport,
+    Credentials, Loaded, Part, RegistryClient, RegistryError, SchemaId, SchemaSource, SettingNames,
+    SubjectIds, Transport,
 };
 use ottla_schemas::Schema;
 use tokio::sync::Semaphore;
@@ -27,8 +27,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::ApiError;
 use crate::observed::{ConsoleSettings, LocalNode, SchemaRegistryRequest};
-use cache::{Cache, Loaded};
-pub(crate) use decoders::{Decoders, NamedSchemas};
+use cache::Cache;
+pub(crate) use ottla_admin::registry::{Decoders, NamedSchemas};
 pub(crate) use types::{SchemaFormat, SchemaReference};
 
 const NAMES: SettingNames =
@@ -65,9 +65,6 @@ struct Inner {
 
 /// A cache whose entries belong to one caller, or to all.
 type Store<K, T> = Mutex<Cache<(Option<Arc<Caller>>, K), T>>;
-
-/// The ID and GUID of each version of a subject.
-type SubjectIds = Vec<(i32, Option<SchemaId>)>;
 
 /// The user for whom the node's own registry authorizes a request.
 #[derive(PartialEq, Eq, Hash)]

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin::registry::Loaded;
 use tokio::time::Instant;
 
 const MAX_ENTRIES: usize = 512;
@@ -12,9 +12,6 @@ const MAX_ENTRIES: usize = 512;
 const MAX_BYTES: usize = 2 << 20;
 /// How long a missing or broken schema, or an outage, is reported without a new request.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
-
-/// A compiled schema or other value, or the message that explains why there is none.
-pub(crate) type Loaded<T> = Result<Arc<T>, String>;
 
 pub(super) struct Cache<K, T> {
     entries: HashMap<K, Entry<T>>,
@@ -72,6 +69,8 @@ impl<K: Clone + Eq + Hash, T> Cache<K, T> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::schemas::SCHEMA_LIFETIME;
 

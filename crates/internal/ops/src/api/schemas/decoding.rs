@@ -28,7 +28,7 @@ impl<'a> UserSchemas<'a> {
         }
         let registry = match self.call.registry() {
             Ok(registry) => registry,
-            Err(error) => return Ok(Decoders::failing(error.why)),
+            Err(error) => return Ok(Decoders::default().or_failing(error.why)),
         };
         let decoders = registry.resolve(self.topic, named).await;
         let ids = decoders.ids.clone();

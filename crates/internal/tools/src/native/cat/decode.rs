@@ -1,12 +1,12 @@
 //! `ottla consume --decode`: converts keys and values to JSON with the schemas of the registry.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_admin::registry::{Framed, Part, RegistryClient, RegistryError, SchemaId};
+use ottla_admin::registry::{Decoders, Framed, Loaded, NamedSchemas, SubjectIds, Part, RegistryClient, RegistryError, SchemaId};
 use ottla_cli::stdio::without_controls;
 use ottla_client::{ConsumerRecord, Fetched};
-use ottla_records::Record;
 use ottla_schemas::Schema;
 
 use crate::json_output::escape_controls;
@@ -22,19 +22,15 @@ const MAX_REPORTS: u64 = 5;
 pub(super) struct Decoder {
     client: RegistryClient,
     topic: String,
-    schemas: HashMap<SchemaId, Cached>,
+    schemas: HashMap<SchemaId, Loaded<Schema>>,
+    /// The schemas of the current fetch.
+    decoders: Decoders,
     cached_bytes: usize,
     /// The IDs of the topic's key subject, and the time at which they were fetched.
-    key_ids: Option<(Instant, Vec<SchemaId>)>,
+    key_ids: Option<(Instant, Arc<SubjectIds>)>,
     /// The parts of a record that must name a schema, and the time at which that was found.
     required: Option<(Instant, Vec<Part>)>,
     failures: u64,
-}
-
-struct Cached {
-    schema: Result<Schema, String>,
-    /// Whether the topic's keys are known to use it.
-    is_for_keys: bool,
 }
 
 /// The JSON of a record's key and value, where they have a schema.
@@ -44,12 +40,9 @@ pub(super) struct Decoded {
     pub(super) value: Option<String>,
 }
 
-fn bytes<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> {
-    if part == Part::Key { record.key } else { record.value }
-}
-
-fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
-    Framed::find(part, bytes(record, part)?, record.headers.iter().map(|header| (header.key, header.value)))
+/// Returns whether a key or value has bytes that name no schema.
+fn is_plain(record: &ottla_records::Record<'_>, part: Part) -> bool {
+    part.of(record).is_some() && Framed::of(record, part).is_none()
 }
 
 impl Decoder {
@@ -59,6 +52,7 @@ impl Decoder {
             client,
             topic,
             schemas: HashMap::new(),
+            decoders: Decoders::default(),
             cached_bytes: 0,
             key_ids: None,
             required: None,
@@ -69,16 +63,14 @@ impl Decoder {
     /// Fetches the schemas that these records need. It fails if the registry cannot tell whether they exist.
     pub(super) async fn prepare(&mut self, fetched: &mut Fetched) -> Result<(), String> {
         if self.cached_bytes > MAX_CACHED_BYTES {
-            (self.schemas, self.cached_bytes) = (HashMap::new(), 0);
+            self.schemas.clear();
+            self.decoders = Decoders::default();
+            self.cached_bytes = 0;
         }
-        let (mut named, mut has_plain) = (Vec::new(), false);
-        let listed = fetched.for_each(|record| {
-            for part in [Part::Key, Part::Value] {
-                match framed(&record.record, part) {
-                    Some(it) => named.push((it.id, part, it.may_be_long)),
-                    None => has_plain |= bytes(&record.record, part).is_some(),
-                }
-            }
+        let (mut named, mut has_plain) = (NamedSchemas::default(), false);
+        let listed = fetched.for_each(|ConsumerRecord { record, .. }| {
+            named.add(record);
+            has_plain = has_plain || [Part::Key, Part::Value].into_iter().any(|part| is_plain(record, part));
             Ok::<(), ()>(())
         });
         _ = listed.map_err(|error| error.to_string())?;
@@ -91,18 +83,30 @@ impl Decoder {
             };
             self.required = Some((Instant::now(), required));
         }
-        for (id, part, may_be_long) in named {
-            if may_be_long && !self.is_in_key_subject(id).await? {
-                continue;
-            }
-            if !self.schemas.contains_key(&id) && self.cached_bytes <= 2 * MAX_CACHED_BYTES {
-                let schema =
-                    self.load(id).await.map_err(|error| format!("failed to fetch schema {id}: {error}"))?;
-                self.schemas.insert(id, Cached { schema, is_for_keys: false });
-            }
-            self.schemas.entry(id).and_modify(|cached| cached.is_for_keys |= part == Part::Key);
+        let guids = named.take_guids();
+        let mut subjects = HashMap::new();
+        if named.needs_subject(Part::Key) {
+            subjects.insert(Part::Key.subject(&self.topic), Ok(self.key_ids().await?));
         }
+        let mut decoders = named.resolve(&self.topic, &subjects);
+        decoders.key_ids.append(&mut self.decoders.key_ids);
+        for id in guids.chain(decoders.ids.iter().copied().map(SchemaId::Number)) {
+            if !self.schemas.contains_key(&id) && self.cached_bytes <= 2 * MAX_CACHED_BYTES {
+                let schema = self.load(id).await.map_err(|error| format!("failed to fetch schema {id}: {error}"))?;
+                self.schemas.insert(id, schema.map(Arc::new));
+            }
+        }
+        self.decoders = decoders.with(self.schemas.clone()).or_failing("the records of one fetch name too many schemas".to_owned());
         Ok(())
+    }
+
+    async fn key_ids(&mut self) -> Result<Arc<SubjectIds>, RegistryError> {
+        if let Some((_, ids)) = self.key_ids.as_ref().filter(|(fetched, _)| fetched.elapsed() <= SUBJECTS_LIFETIME) {
+            return Ok(ids.clone());
+        }
+        let ids = Arc::new(self.client.ids_of(&Part::Key.subject(&self.topic)).await?);
+        self.key_ids = Some((Instant::now(), ids.clone()));
+        Ok(ids)
     }
 
     async fn has_subject(&self, part: Part) -> Result<bool, RegistryError> {
@@ -110,15 +114,6 @@ impl Decoder {
             Err(RegistryError::Failed(403, _)) => Ok(false),
             versions => Ok(!versions?.is_empty()),
         }
-    }
-
-    async fn is_in_key_subject(&mut self, id: SchemaId) -> Result<bool, RegistryError> {
-        if self.key_ids.as_ref().is_none_or(|(fetched, _)| fetched.elapsed() > SUBJECTS_LIFETIME) {
-            let ids = self.client.ids_of(&Part::Key.subject(&self.topic)).await?;
-            self.key_ids =
-                Some((Instant::now(), ids.into_iter().map(|(id, _)| SchemaId::Number(id)).collect()));
-        }
-        Ok(self.key_ids.as_ref().is_some_and(|(_, ids)| ids.contains(&id)))
     }
 
     /// The inner error is a fault of this one schema.
@@ -139,31 +134,15 @@ impl Decoder {
     /// Decodes a record after [`Decoder::prepare`], and reports what cannot be decoded.
     pub(super) fn decode(&mut self, record: &ConsumerRecord<'_>) -> Decoded {
         let [key, value] = [Part::Key, Part::Value].map(|part| {
-            let Some(framed) = framed(&record.record, part) else {
-                let is_required = self.required.as_ref().is_some_and(|(_, parts)| parts.contains(&part));
-                if is_required && bytes(&record.record, part).is_some() {
-                    self.report(record, format_args!("the {part}: it names no schema"));
-                }
-                return None;
-            };
-            let cached = self.schemas.get(&framed.id);
-            let json = match cached.map(|cached| &cached.schema) {
-                Some(Ok(schema)) => framed.decode(schema).map_err(|why| why.to_string()),
-                Some(Err(why)) => Err(why.clone()),
-                None => Err("the records of one fetch name too many schemas".to_owned()),
-            };
-            if framed.may_be_long {
-                return json.ok().filter(|_| cached.is_some_and(|cached| cached.is_for_keys));
+            let is_required = self.required.as_ref().is_some_and(|(_, parts)| parts.contains(&part));
+            match self.decoders.decode(&record.record, part) {
+                Some(Ok(decoded)) => return Some(escape_controls(&decoded.json)),
+                Some(Err(it)) => self.report(record, format_args!("the {part} with schema {}: {}", it.id, without_controls(&it.why))),
+                None if is_required && is_plain(&record.record, part) => self.report(record, format_args!("the {part}: it names no schema")),
+                None => {}
             }
-            if let Err(why) = &json {
-                self.report(
-                    record,
-                    format_args!("the {part} with schema {}: {}", framed.id, without_controls(why)),
-                );
-            }
-            json.ok()
+            None
         });
-        let [key, value] = [key, value].map(|json| json.as_deref().map(escape_controls));
         Decoded { key, value }
     }
 

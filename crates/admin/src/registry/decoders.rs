@@ -1,20 +1,27 @@
-//! Collects the schemas that a set of records names, and decodes the records once those are loaded. No I/O.
+//! Collects the schemas that a set of records names, and decodes the records once those are loaded. No I/O: each
+//! caller has its own cache, and its own rules for an outage of the registry.
 
 use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::sync::Arc;
 
-use ottla_admin::registry::{Framed, Part, SchemaId};
 use ottla_records::Record;
-use ottla_schemas::Schema;
+use ottla_schemas::{Format, Schema};
 
-use super::cache::Loaded;
-use super::{SchemaFormat, SubjectIds};
+use super::{Framed, Part, SchemaId};
+
+/// A compiled schema or other value, or the message that explains why there is none.
+pub type Loaded<T> = Result<Arc<T>, String>;
+
+/// The ID and GUID of each version of a subject.
+pub type SubjectIds = Vec<(i32, Option<SchemaId>)>;
 
 /// The number of IDs of each kind that one Fetch may request. Binary data can look like many schema IDs.
 const MAX_IDS: usize = 1_024;
 
 /// The schemas that the keys and values of a set of records name.
-#[derive(Default)]
-pub(crate) struct NamedSchemas {
+#[derive(Debug, Default)]
+pub struct NamedSchemas {
     ids: BTreeSet<(Part, i32)>,
     /// The IDs in keys of eight bytes, which may be numbers.
     doubtful: BTreeSet<i32>,
@@ -22,13 +29,13 @@ pub(crate) struct NamedSchemas {
 }
 
 /// The schemas of a set of records. The default decodes nothing.
-#[derive(Default)]
-pub(crate) struct Decoders {
-    schemas: Option<HashMap<i32, Loaded<Schema>>>,
+#[derive(Debug, Default)]
+pub struct Decoders {
+    schemas: Option<HashMap<SchemaId, Loaded<Schema>>>,
     /// The IDs to load.
-    pub(crate) ids: BTreeSet<i32>,
+    pub ids: BTreeSet<i32>,
     /// The IDs that the topic's keys are known to use.
-    key_ids: BTreeSet<i32>,
+    pub key_ids: BTreeSet<i32>,
     guids: HashMap<(Part, SchemaId), Result<i32, String>>,
     /// The reason why no schema can be loaded.
     failure: Option<String>,
@@ -36,27 +43,47 @@ pub(crate) struct Decoders {
 
 /// A decoded key or value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Decoded {
+#[non_exhaustive]
+pub struct Decoded {
     /// Compact JSON. Its integers are exact, and may exceed 2^53.
-    pub(crate) json: String,
-    pub(crate) id: i32,
-    pub(crate) format: SchemaFormat,
+    pub json: String,
+    /// The schema.
+    pub id: SchemaId,
+    /// Its language.
+    pub format: Format,
 }
 
-fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
-    let bytes = if part == Part::Key { record.key } else { record.value };
-    Framed::find(part, bytes?, record.headers.iter().map(|header| (header.key, header.value)))
+/// Why a key or value that names a schema cannot be decoded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Undecoded {
+    /// The schema.
+    pub id: SchemaId,
+    /// Its language, if the schema was loaded.
+    pub format: Option<Format>,
+    /// The cause.
+    pub why: String,
+}
+
+impl fmt::Display for Undecoded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.format {
+            Some(format) => write!(f, "cannot decode with {format} schema {}: {}", self.id, self.why),
+            None => f.write_str(&self.why),
+        }
+    }
 }
 
 impl NamedSchemas {
-    pub(crate) fn add(&mut self, record: &Record<'_>) {
+    /// Adds the schemas of a record's key and value.
+    pub fn add(&mut self, record: &Record<'_>) {
         fn insert<T: Ord>(set: &mut BTreeSet<T>, item: T) {
             if set.len() < MAX_IDS {
                 set.insert(item);
             }
         }
         for part in [Part::Key, Part::Value] {
-            match framed(record, part).map(|framed| (framed.id, framed.may_be_long)) {
+            match Framed::of(record, part).map(|framed| (framed.id, framed.may_be_long)) {
                 Some((SchemaId::Number(id), true)) => insert(&mut self.doubtful, id),
                 Some((SchemaId::Number(id), false)) => insert(&mut self.ids, (part, id)),
                 Some((guid, _)) => insert(&mut self.guids, (part, guid)),
@@ -65,17 +92,23 @@ impl NamedSchemas {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Removes the GUIDs, for a caller that loads them directly instead of through the topic's subjects.
+    pub fn take_guids(&mut self) -> impl Iterator<Item = SchemaId> + use<> {
+        std::mem::take(&mut self.guids).into_iter().map(|(_, guid)| guid)
+    }
+
+    /// Returns whether no record has named a schema.
+    pub fn is_empty(&self) -> bool {
         self.ids.is_empty() && self.doubtful.is_empty() && self.guids.is_empty()
     }
 
     /// Whether [`NamedSchemas::resolve`] needs the versions of the topic's subject for this part.
-    pub(super) fn needs_subject(&self, part: Part) -> bool {
+    pub fn needs_subject(&self, part: Part) -> bool {
         (part == Part::Key && !self.doubtful.is_empty()) || self.guids.iter().any(|(named, _)| *named == part)
     }
 
     /// Decides which IDs to load.
-    pub(super) fn resolve(self, topic: &str, subjects: &HashMap<String, Loaded<SubjectIds>>) -> Decoders {
+    pub fn resolve(self, topic: &str, subjects: &HashMap<String, Loaded<SubjectIds>>) -> Decoders {
         let mut decoders = Decoders::default();
         for (part, id) in self.ids {
             decoders.ids.insert(id);
@@ -104,34 +137,36 @@ impl NamedSchemas {
 }
 
 impl Decoders {
-    /// Makes every record that names a schema fail to decode with this reason.
-    pub(crate) fn failing(why: String) -> Decoders {
-        Decoders { failure: Some(why), ..Decoders::default().with(HashMap::new()) }
+    /// Makes a record whose schema was not added fail to decode with this reason.
+    #[must_use]
+    pub fn or_failing(self, why: String) -> Decoders {
+        Decoders { failure: Some(why), schemas: Some(self.schemas.unwrap_or_default()), ..self }
     }
 
     /// Adds the loaded schemas, and the reasons why others are missing.
-    pub(crate) fn with(self, schemas: HashMap<i32, Loaded<Schema>>) -> Decoders {
-        Decoders { schemas: Some(schemas), ..self }
+    pub fn with(self, schemas: impl IntoIterator<Item = (impl Into<SchemaId>, Loaded<Schema>)>) -> Decoders {
+        Decoders { schemas: Some(schemas.into_iter().map(|(id, schema)| (id.into(), schema)).collect()), ..self }
     }
 
     /// Decodes a key or value. Returns `None` if it names no schema or there is no registry. This is
-    /// CPU work on up to 4 MiB, so call it off the port's thread.
-    pub(crate) fn decode(&self, record: &Record<'_>, part: Part) -> Option<Result<Decoded, String>> {
-        let (schemas, framed) = (self.schemas.as_ref()?, framed(record, part)?);
+    /// CPU work on up to 4 MiB, so a server calls it on a worker thread.
+    pub fn decode(&self, record: &Record<'_>, part: Part) -> Option<Result<Decoded, Undecoded>> {
+        let (schemas, framed) = (self.schemas.as_ref()?, Framed::of(record, part)?);
         let missing = || {
             let pending =
                 || format!("schema {} has not been loaded from the registry yet; try again", framed.id);
             self.failure.clone().unwrap_or_else(pending)
         };
         let decode = || {
-            let id = match framed.id {
-                SchemaId::Number(id) => id,
-                guid => self.guids.get(&(part, guid)).ok_or_else(missing)?.clone()?,
+            let unloaded = |why| Undecoded { id: framed.id, format: None, why };
+            let id = match self.guids.get(&(part, framed.id)) {
+                Some(resolved) => SchemaId::Number(resolved.clone().map_err(unloaded)?),
+                None => framed.id,
             };
-            let schema = schemas.get(&id).ok_or_else(missing)?.clone()?;
+            let schema = schemas.get(&id).cloned().unwrap_or_else(|| Err(missing())).map_err(unloaded)?;
             match framed.decode(&schema) {
-                Ok(json) => Ok(Decoded { json, id, format: schema.format().into() }),
-                Err(why) => Err(format!("cannot decode with {} schema {id}: {why}", schema.format())),
+                Ok(json) => Ok(Decoded { json, id, format: schema.format() }),
+                Err(why) => Err(Undecoded { id, format: Some(schema.format()), why: why.to_string() }),
             }
         };
         match framed.id {
