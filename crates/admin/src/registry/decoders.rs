@@ -145,7 +145,10 @@ impl Decoders {
 
     /// Adds the loaded schemas, and the reasons why others are missing.
     pub fn with(self, schemas: impl IntoIterator<Item = (impl Into<SchemaId>, Loaded<Schema>)>) -> Decoders {
-        Decoders { schemas: Some(schemas.into_iter().map(|(id, schema)| (id.into(), schema)).collect()), ..self }
+        Decoders {
+            schemas: Some(schemas.into_iter().map(|(id, schema)| (id.into(), schema)).collect()),
+            ..self
+        }
     }
 
     /// Decodes a key or value. Returns `None` if it names no schema or there is no registry. This is

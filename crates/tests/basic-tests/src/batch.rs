@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ottla_harness::machine::now_ms;
 
-use crate::frame::{self, Bytes, CREATE_TOPICS, PRODUCE};
+use crate::client::{Client, Layout};
+use crate::frame::{self, Bytes, PRODUCE};
 
 /// A v2 record batch whose fields can all be overridden.
 pub struct Batch {
@@ -163,13 +164,7 @@ pub fn produce_outcome(topic: &str, body: &[u8]) -> Result<(i16, i64)> {
 
 /// Creates a topic and waits until its first partition takes records.
 pub fn create_topic(port: u16, name: &str, partitions: i32) -> Result<()> {
-    let mut stream = frame::connect(port, Duration::from_secs(60))?;
-    // Version 2: topics (name, partitions, replication factor, assignments, configs), timeout, validate only.
-    let body = Bytes::new().i32(1).string(name).i32(partitions).i16(1).i32(0).i32(0).i32(10_000).i8(0);
-    let answer = frame::ask(&mut stream, &frame::request(CREATE_TOPICS, 2, 22, false, body), 22)?;
-    let at = 4 + 4 + 2 + name.len();
-    let code = i16::from_be_bytes(answer.get(at..at + 2).context("a CreateTopics response")?.try_into()?);
-    ensure!(code == 0, "{name} could not be created: error {code}");
+    Client::connect(port)?.create_topic(name, Layout::Spread(partitions, 1), &[])?;
     let start = std::time::Instant::now();
     // An empty Produce request shows whether the partition exists without appending to it.
     while matches!(produce(port, name, &[])?.0, 3 | 5 | 6) {
@@ -186,15 +181,8 @@ pub fn end_offset(port: u16, topic: &str) -> Result<i64> {
 
 /// Returns the latest offset of the given partition.
 pub fn end_offset_of(port: u16, topic: &str, partition: i32) -> Result<i64> {
-    let mut stream = frame::connect(port, Duration::from_secs(60))?;
-    // ListOffsets version 1: replica, topics (name, partitions (index, timestamp)).
-    let body = Bytes::new().i32(-1).i32(1).string(topic).i32(1).i32(partition).i64(-1);
-    let answer = frame::ask(&mut stream, &frame::request(2, 1, 23, false, body), 23)?;
-    let at = 4 + 2 + topic.len() + 4 + 4;
-    let fields = answer.get(at..at + 18).context("a ListOffsets response")?;
-    let code = i16::from_be_bytes([fields[0], fields[1]]);
-    ensure!(code == 0, "ListOffsets of {topic}: error {code}");
-    Ok(i64::from_be_bytes(fields[10..18].try_into()?))
+    let offsets = Client::connect(port)?.latest_offsets(topic, &[partition])?;
+    Ok(offsets.first().context("ListOffsets has returned no partition")?.1)
 }
 
 /// Returns a valid gzip stream that stores up to 65,535 bytes uncompressed.

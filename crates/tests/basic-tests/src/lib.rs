@@ -3,11 +3,13 @@
 #![allow(missing_docs, unreachable_pub)]
 
 pub mod batch;
+pub mod client;
 pub mod cluster;
 pub mod commands;
 pub mod entry;
 pub mod frame;
 pub mod it;
+pub mod node;
 pub mod peers;
 pub mod ports;
 pub mod programs;

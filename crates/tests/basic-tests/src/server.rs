@@ -9,9 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use ottla_local_cluster::Process;
 
 use crate::frame;
+use crate::node::NodeProcess;
 use crate::peers::{self, HEAP_OF_SERVER};
 pub use crate::ports::free_ports;
 use crate::{build, process};
@@ -234,7 +234,7 @@ pub struct Server {
     pub site: Site,
     /// The time from process start to the first Metadata response that lists a broker.
     pub ready: Duration,
-    process: Process,
+    process: NodeProcess,
 }
 
 impl Server {
@@ -248,16 +248,14 @@ impl Server {
         site.format(system)?;
         let mut command = system.server(site.jvm)?;
         command.arg(site.properties()).current_dir(&site.dir).envs(site.environment.iter().cloned());
-        process::log_to(&mut command, &site.dir.join("server.log"))?;
-        let start = Instant::now();
-        let process = Process::start(command).with_context(|| format!("cannot start {}", system.name()))?;
+        let (start, mut process) =
+            (Instant::now(), NodeProcess::new(system.name(), site.dir.join("server.log")));
+        process.start(command)?;
         let mut server = Server { system, site: site.clone(), ready: Duration::ZERO, process };
         while !frame::brokers(site.port, Duration::from_secs(5)).is_ok_and(|n| n > 0) {
-            if let Some(status) = server.process.exit()? {
-                bail!("{} exited during startup ({status}){}", system.name(), server.log_tail());
-            }
+            server.process.check()?;
             if start.elapsed() > limit {
-                bail!("{} is not ready after {} s{}", system.name(), limit.as_secs(), server.log_tail());
+                bail!("{} is not ready after {} s{}", system.name(), limit.as_secs(), server.process.tail());
             }
             thread::sleep(Duration::from_millis(1));
         }
@@ -266,7 +264,7 @@ impl Server {
     }
 
     pub fn pid(&self) -> u32 {
-        self.process.id()
+        self.process.pid().expect("a server runs until it is dropped")
     }
 
     pub fn bootstrap(&self) -> String {
@@ -278,22 +276,15 @@ impl Server {
         self.site.log()
     }
 
-    fn log_tail(&self) -> String {
-        format!("\n--- its log\n{}", process::last_lines(&self.log(), 30))
-    }
-
     /// Sends SIGTERM and waits for the controlled shutdown.
     pub fn stop(mut self) -> Result<ExitStatus> {
-        self.process.terminate()?;
-        match self.process.wait(Duration::from_secs(120))? {
-            Some(status) => Ok(status),
-            None => bail!("{} is still running 120 s after SIGTERM{}", self.system.name(), self.log_tail()),
-        }
+        self.process.stop()
     }
 
     /// SIGKILL.
     pub fn kill(mut self) -> Result<()> {
-        Ok(self.process.kill()?)
+        self.process.kill();
+        Ok(())
     }
 
     /// Fails if the node has exited or logged a panic.
@@ -304,7 +295,7 @@ impl Server {
 
     /// Returns whether the process is still running.
     pub fn alive(&mut self) -> bool {
-        matches!(self.process.exit(), Ok(None))
+        self.process.is_alive()
     }
 }
 

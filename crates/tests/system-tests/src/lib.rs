@@ -24,7 +24,7 @@ mod store;
 mod word_count;
 
 use anyhow::{Result, bail};
-use ottla_basic_tests::{batch, frame, peers, ports, programs, retry, server};
+use ottla_basic_tests::{batch, client, frame, peers, ports, programs, retry, server};
 use ottla_harness::{build, dist, fixtures, install, machine, process, schema, tally};
 
 /// Runs the command that `words` name.

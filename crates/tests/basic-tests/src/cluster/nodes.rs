@@ -8,9 +8,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use ottla_local_cluster::Process;
 
 use super::wire::{self, View};
+use crate::node::NodeProcess;
 use crate::peers::{self, HEAP_OF_SERVER, Jars};
 use crate::process;
 use crate::retry::retry;
@@ -63,7 +63,7 @@ pub struct Node {
     pub port: Option<u16>,
     pub controller_port: Option<u16>,
     dir: PathBuf,
-    process: Option<Process>,
+    process: NodeProcess,
 }
 
 impl Node {
@@ -82,29 +82,29 @@ impl Node {
     }
 
     pub fn log(&self) -> String {
-        process::read_log(&self.dir.join("output.log"))
+        self.process.log()
     }
 
     pub fn tail(&self) -> String {
-        format!("\n--- log of node {}\n{}", self.id, process::last_lines(&self.log(), 15))
+        self.process.tail()
     }
 
     /// Whether it was started and neither stopped nor killed since.
     pub fn runs(&self) -> bool {
-        self.process.is_some()
+        self.pid().is_some()
     }
 
     /// Whether it is started and not paused.
     fn is_running(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| !process.is_paused())
+        self.runs() && !self.process.is_paused()
     }
 
     pub fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Process::id)
+        self.process.pid()
     }
 
     pub fn alive(&mut self) -> bool {
-        self.process.as_mut().is_some_and(|process| matches!(process.exit(), Ok(None)))
+        self.process.is_alive()
     }
 }
 
@@ -154,7 +154,8 @@ impl Nodes {
             let controller_port = (combined || !broker).then(|| ports.next()).flatten();
             let dir = dir.join(format!("node-{id}"));
             fs::create_dir_all(&dir)?;
-            all.push(Node { id, system, port, controller_port, dir, process: None });
+            let process = NodeProcess::new(format!("node {id}"), dir.join("output.log"));
+            all.push(Node { id, system, port, controller_port, dir, process });
         }
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let nodes = Nodes {
@@ -261,7 +262,7 @@ impl Nodes {
     /// Switches a stopped node to another implementation, keeping its directory and configuration.
     pub fn give(&mut self, id: i32, system: System) -> Result<()> {
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} is running");
+        ensure!(!node.runs(), "node {id} is running");
         node.system = system;
         Ok(())
     }
@@ -270,7 +271,7 @@ impl Nodes {
     pub fn readdress(&mut self, id: i32) -> Result<u16> {
         let [port] = free_ports::<1>()?;
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} is running");
+        ensure!(!node.runs(), "node {id} is running");
         let old = node.controller_port.replace(port).context("a controller")?;
         let text = fs::read_to_string(node.file())?;
         fs::write(node.file(), text.replace(&format!("localhost:{old}"), &format!("localhost:{port}")))?;
@@ -281,7 +282,6 @@ impl Nodes {
         let (heap, environment, jars) = (self.heap, self.environment.clone(), self.jars.clone());
         let binary = self.binary.clone();
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} is already running");
         let mut command = match (node.system, jars, binary) {
             (System::Apache, Some(jars), _) => peers::server(&jars, heap),
             (System::Ottla, _, Some(binary)) => {
@@ -293,13 +293,11 @@ impl Nodes {
         };
         command.arg(node.file()).current_dir(&node.dir).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
         command.envs(environment);
-        process::log_to(&mut command, &node.dir.join("output.log"))?;
-        node.process = Some(Process::start(command).context("cannot start a node")?);
-        Ok(())
+        node.process.start(command)
     }
 
     pub fn start_all(&mut self) -> Result<()> {
-        let ids: Vec<i32> = self.all.iter().filter(|n| n.process.is_none()).map(|n| n.id).collect();
+        let ids: Vec<i32> = self.all.iter().filter(|n| !n.runs()).map(|n| n.id).collect();
         ids.into_iter().try_for_each(|id| self.start(id))
     }
 
@@ -318,17 +316,14 @@ impl Nodes {
 
     /// kill -9.
     pub fn kill(&mut self, id: i32) -> Result<()> {
-        let mut process = self.at(id).process.take().with_context(|| format!("node {id} is not running"))?;
-        Ok(process.kill()?)
+        ensure!(self.node(id).runs(), "node {id} is not running");
+        self.at(id).process.kill();
+        Ok(())
     }
 
     /// Sends SIGTERM. The node must shut down cleanly.
     pub fn stop(&mut self, id: i32) -> Result<()> {
-        let mut process = self.at(id).process.take().with_context(|| format!("node {id} is not running"))?;
-        process.terminate()?;
-        let Some(status) = process.wait(Duration::from_secs(120))? else {
-            bail!("node {id} is still running 120 s after SIGTERM{}", self.at(id).tail());
-        };
+        let status = self.at(id).process.stop()?;
         // A JVM exits with 128 + SIGTERM.
         ensure!(status.success() || status.code() == Some(143), "{status}{}", self.at(id).tail());
         Ok(())
@@ -336,22 +331,13 @@ impl Nodes {
 
     /// SIGSTOP, or SIGCONT.
     pub fn pause(&mut self, id: i32, paused: bool) -> Result<()> {
-        let process = self.at(id).process.as_mut().context("it runs")?;
-        if !paused {
-            return Ok(process.resume()?);
-        }
-        process.pause()?;
-        ensure!(process.is_paused(), "node {id} has ended{}", self.at(id).tail());
-        Ok(())
+        self.at(id).process.pause(paused)
     }
 
     /// Starts a node that must exit with status 1, and returns its log.
     pub fn refuses(&mut self, id: i32, limit: Duration) -> Result<String> {
         self.start(id)?;
-        let mut process = self.at(id).process.take().context("it was started")?;
-        let Some(status) = process.wait(limit)? else {
-            bail!("node {id} is still running after {} s{}", limit.as_secs(), self.at(id).tail());
-        };
+        let status = self.at(id).process.wait(limit)?;
         ensure!(status.code() == Some(1), "expected exit status 1, got {status}{}", self.at(id).tail());
         no_panic(&self.node(id).log())?;
         Ok(self.node(id).log())
@@ -360,10 +346,10 @@ impl Nodes {
     /// Returns whether the process is running. One that has exited counts as stopped from then on.
     pub fn is_there(&mut self, id: i32) -> bool {
         let node = self.at(id);
-        if node.process.is_some() && !node.alive() {
-            node.process = None;
+        if !node.alive() {
+            node.process.kill();
         }
-        node.process.is_some()
+        node.runs()
     }
 
     /// Changes lines of a stopped node's configuration.
@@ -389,7 +375,7 @@ impl Nodes {
     /// Deletes and reformats a stopped node's log directory.
     pub fn wipe(&mut self, id: i32) -> Result<()> {
         let node = self.at(id);
-        ensure!(node.process.is_none(), "node {id} is running");
+        ensure!(!node.runs(), "node {id} is running");
         fs::remove_dir_all(node.data())?;
         self.format(self.node(id), &[])
     }
@@ -438,11 +424,9 @@ impl Nodes {
     pub fn ready(&mut self) -> Result<Duration> {
         let start = Instant::now();
         let wanted: Vec<i32> =
-            self.all.iter().filter(|n| n.process.is_some() && n.port.is_some()).map(|n| n.id).collect();
+            self.all.iter().filter(|n| n.runs() && n.port.is_some()).map(|n| n.id).collect();
         loop {
-            for node in &mut self.all {
-                ensure!(node.process.is_none() || node.alive(), "node {} exited{}", node.id, node.tail());
-            }
+            self.all.iter_mut().try_for_each(|node| node.process.check())?;
             let sees = |port: &u16| {
                 wire::view(*port).is_ok_and(|view| wanted.iter().all(|id| view.brokers.contains_key(id)))
             };

@@ -10,11 +10,11 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use crate::batch::Batch;
-use crate::cluster::nodes::{Node, Nodes};
-use crate::cluster::rig::client::partition::{
+use crate::client::partition::{
     EARLIEST_LOCAL, LATEST, LATEST_TIERED, PartitionData, ReadOptions, Resource, Transaction,
 };
-use crate::cluster::rig::client::{Client, Layout};
+use crate::client::{Client, Layout};
+use crate::cluster::nodes::{Node, Nodes};
 use crate::cluster::rig::load::plain_batch;
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::machine::Need;

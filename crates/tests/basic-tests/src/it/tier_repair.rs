@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::{contents, expect_failure, run_command, run_ok, scratch};
+use crate::client::partition::{EARLIEST, LATEST, ReadOptions};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::cluster::rig::client::partition::{EARLIEST, LATEST, ReadOptions};
 use crate::cluster::rig::wait_for;
 use crate::cluster::topic::{OFFLOAD, SEGMENT_BATCHES, SMALL_SEGMENTS, TIERED, Topic};
 use crate::server::{System, binary};

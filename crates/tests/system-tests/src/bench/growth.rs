@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use super::method::{self, Options, Results, Run, Table, compare, interleave};
 use super::tables::cell;
 use crate::batch::Batch;
-use crate::cluster::rig::client::{Client, Fetch, produce_request};
+use crate::client::{Client, Fetch, produce_request};
 use crate::cluster::rig::load::plain_batch;
 use crate::cluster::rig::{Program, Rig, allow_open_files, host, wait_for};
 use crate::process::scratch;

@@ -9,8 +9,8 @@ use anyhow::{Result, anyhow, ensure};
 
 use super::load::Load;
 use super::method::{self, Comparison, Cost, Options, Results, Run, Table, compare, interleave};
-use crate::cluster::rig::client::Layout;
-use crate::cluster::rig::client::partition::{EARLIEST_LOCAL, LATEST, LATEST_TIERED, Resource};
+use crate::client::Layout;
+use crate::client::partition::{EARLIEST_LOCAL, LATEST, LATEST_TIERED, Resource};
 use crate::cluster::rig::load::{IN_FLIGHT, Template, consume, paced, saturate};
 use crate::cluster::rig::{Program, Rig, TIMEOUT, host, wait_for};
 use crate::peers;

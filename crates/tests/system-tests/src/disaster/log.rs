@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::batch::{read_signed, take};
+use crate::client::{Client, Fetched};
 use crate::cluster::nodes::Nodes;
-use crate::cluster::rig::client::{Client, Fetched};
 use crate::cluster::rig::wait_for;
 use crate::cluster::wire;
 use crate::frame::{self, Bytes, FETCH, Reader};

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::TOPIC;
 use super::http::Api;
-use crate::cluster::rig::client::{Client, PartitionState};
+use crate::client::{Client, PartitionState};
 use crate::cluster::rig::{Program, Rig, TIMEOUT, wait_for};
 use crate::process::{self, KillOnDrop, scratch};
 use crate::server::{System, binary, free_ports, no_panic};

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::TOPIC;
 use crate::batch::{Batch, gzip_stored, read_signed, signed, take};
+use crate::client::{BATCH_HEADER, Client, Fetch};
 use crate::cluster::rig::Rig;
-use crate::cluster::rig::client::{BATCH_HEADER, Client, Fetch};
 use crate::frame::Bytes;
 
 /// A record's key and value.

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_admin::registry::{Decoders, Framed, Loaded, NamedSchemas, SubjectIds, Part, RegistryClient, RegistryError, SchemaId};
+use ottla_admin::registry::{
+    Decoders, Framed, Loaded, NamedSchemas, Part, RegistryClient, RegistryError, SchemaId, SubjectIds,
+};
 use ottla_cli::stdio::without_controls;
 use ottla_client::{ConsumerRecord, Fetched};
 use ottla_schemas::Schema;
@@ -92,16 +94,21 @@ impl Decoder {
         decoders.key_ids.append(&mut self.decoders.key_ids);
         for id in guids.chain(decoders.ids.iter().copied().map(SchemaId::Number)) {
             if !self.schemas.contains_key(&id) && self.cached_bytes <= 2 * MAX_CACHED_BYTES {
-                let schema = self.load(id).await.map_err(|error| format!("failed to fetch schema {id}: {error}"))?;
+                let schema =
+                    self.load(id).await.map_err(|error| format!("failed to fetch schema {id}: {error}"))?;
                 self.schemas.insert(id, schema.map(Arc::new));
             }
         }
-        self.decoders = decoders.with(self.schemas.clone()).or_failing("the records of one fetch name too many schemas".to_owned());
+        self.decoders = decoders
+            .with(self.schemas.clone())
+            .or_failing("the records of one fetch name too many schemas".to_owned());
         Ok(())
     }
 
     async fn key_ids(&mut self) -> Result<Arc<SubjectIds>, RegistryError> {
-        if let Some((_, ids)) = self.key_ids.as_ref().filter(|(fetched, _)| fetched.elapsed() <= SUBJECTS_LIFETIME) {
+        if let Some((_, ids)) =
+            self.key_ids.as_ref().filter(|(fetched, _)| fetched.elapsed() <= SUBJECTS_LIFETIME)
+        {
             return Ok(ids.clone());
         }
         let ids = Arc::new(self.client.ids_of(&Part::Key.subject(&self.topic)).await?);
@@ -137,8 +144,13 @@ impl Decoder {
             let is_required = self.required.as_ref().is_some_and(|(_, parts)| parts.contains(&part));
             match self.decoders.decode(&record.record, part) {
                 Some(Ok(decoded)) => return Some(escape_controls(&decoded.json)),
-                Some(Err(it)) => self.report(record, format_args!("the {part} with schema {}: {}", it.id, without_controls(&it.why))),
-                None if is_required && is_plain(&record.record, part) => self.report(record, format_args!("the {part}: it names no schema")),
+                Some(Err(it)) => self.report(
+                    record,
+                    format_args!("the {part} with schema {}: {}", it.id, without_controls(&it.why)),
+                ),
+                None if is_required && is_plain(&record.record, part) => {
+                    self.report(record, format_args!("the {part}: it names no schema"))
+                }
                 None => {}
             }
             None

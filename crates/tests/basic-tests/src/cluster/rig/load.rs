@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::TIMEOUT;
-use super::client::{BATCH_HEADER, Client, Fetch, produce_request};
 use crate::batch::{Batch, record};
+use crate::client::{BATCH_HEADER, Client, Fetch, produce_request};
 
 /// The default `batch.size` of Java's producer.
 const BATCH_SIZE: usize = 16_384;

@@ -1,46 +1,28 @@
 //! Clusters for the isolation tests and the paired benchmarks. Unlike [`super::nodes`], several Ottla binaries
 //! can run side by side, and nodes can have resource limits and disks of their own.
 
-pub mod client;
 pub mod host;
 pub mod load;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use ottla_local_cluster::Process;
+use anyhow::{Context, Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::client::{Client, Layout};
+use crate::node::NodeProcess;
+pub use crate::retry::{TIMEOUT, wait_for};
 use crate::server::{self, CLUSTER, NODE_ENVIRONMENT, System, free_ports, no_panic};
 use crate::{frame, peers, process};
-use client::{Client, Layout};
 use host::Cgroup;
 use load::{Producer, Template};
 
-/// The hang guard for anything that must happen. It is generous because the machine may be overloaded.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// The heap of Kafka's scripts. It is touched at startup, so that no measurement pays for its page faults.
 const JVM: &[&str] = &["-Xmx1G", "-Xms1G", "-XX:+AlwaysPreTouch"];
-
-/// Repeats `attempt` until it succeeds. After [`TIMEOUT`], returns its last error.
-pub fn wait_for<T>(goal: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let start = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return Ok(value),
-            Err(error) if start.elapsed() > TIMEOUT => bail!("waited {TIMEOUT:?} for {goal}: {error:#}"),
-            Err(_) => thread::sleep(
-                (start.elapsed() / 20).clamp(Duration::from_millis(1), Duration::from_millis(100)),
-            ),
-        }
-    }
-}
 
 /// Raises this process's limit of open files, which the nodes inherit, to the hard limit.
 pub fn allow_open_files(needed: u64) -> Result<()> {
@@ -83,7 +65,7 @@ pub struct Node {
     pub ops_port: u16,
     pub dir: PathBuf,
     settings: BTreeMap<String, String>,
-    process: Option<Process>,
+    process: NodeProcess,
 }
 
 impl Node {
@@ -118,7 +100,7 @@ impl Node {
     }
 
     pub fn pid(&self) -> Result<u32> {
-        self.process.as_ref().map(Process::id).with_context(|| format!("node {} is not running", self.id))
+        self.process.pid().with_context(|| format!("node {} is not running", self.id))
     }
 
     pub fn client(&self) -> Result<Client> {
@@ -126,34 +108,17 @@ impl Node {
     }
 
     pub fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.dir.join("server.log")).unwrap_or_default()).into_owned()
+        self.process.log()
     }
 
     /// Performs a controlled shutdown, if the node runs.
     pub fn stop(&mut self) -> Result<()> {
-        let Some(mut process) = self.process.take() else { return Ok(()) };
-        process.terminate()?;
-        ensure!(process.wait(TIMEOUT)?.is_some(), "a node is still running {TIMEOUT:?} after SIGTERM");
-        Ok(())
+        if self.process.pid().is_none() { Ok(()) } else { self.process.stop().map(drop) }
     }
 
     /// Sends SIGKILL.
     pub fn kill(&mut self) {
-        self.process = None;
-    }
-
-    /// Fails if the node has exited or panicked.
-    fn check(&mut self) -> Result<()> {
-        if let Some(status) = self.process.as_mut().map(Process::exit).transpose()?.flatten() {
-            let log = self.log();
-            let lines: Vec<&str> = log.lines().collect();
-            bail!(
-                "node {} exited ({status}):\n{}",
-                self.id,
-                lines[lines.len().saturating_sub(10)..].join("\n")
-            );
-        }
-        Ok(())
+        self.process.kill();
     }
 }
 
@@ -180,7 +145,8 @@ impl Rig {
         for (id, ports) in ports {
             let (port, controller_port, ops_port) = (ports[0], ports[1], ports[2]);
             let (dir, settings) = (dir.join(format!("node-{id}")), BTreeMap::new());
-            let mut node = Node { id, port, controller_port, ops_port, dir, settings, process: None };
+            let process = NodeProcess::new(format!("node {id}"), dir.join("server.log"));
+            let mut node = Node { id, port, controller_port, ops_port, dir, settings, process };
             fs::create_dir_all(&node.dir)?;
             node.set("process.roles", "broker,controller");
             node.set("node.id", id);
@@ -243,9 +209,8 @@ impl Rig {
             script += &format!("echo $$ > '{}' && ", cgroup.processes().display());
         }
         script += r#"exec "$@""#;
-        for node in self.nodes.iter_mut().filter(|node| node.process.is_none()) {
+        for node in self.nodes.iter_mut().filter(|node| node.process.pid().is_none()) {
             let server = self.program.command("kafka-server-start")?;
-            let log = File::options().create(true).append(true).open(node.dir.join("server.log"))?;
             let mut command = Command::new("sh");
             command.args(["-c", &script, "sh"]).arg(server.get_program()).args(server.get_args());
             command
@@ -253,13 +218,12 @@ impl Rig {
                 .current_dir(&node.dir)
                 .env_remove("LOG_DIR")
                 .envs(NODE_ENVIRONMENT);
-            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-            node.process = Some(Process::start(command).context("failed to start a node")?);
+            node.process.start(command)?;
         }
         let count = self.nodes.len() as i32;
         wait_for("the nodes to start", || {
             // The outer error is retried, the inner one is final.
-            if let Err(exit) = self.nodes.iter_mut().try_for_each(Node::check) {
+            if let Err(exit) = self.nodes.iter_mut().try_for_each(|node| node.process.check()) {
                 return Ok(Err(exit));
             }
             for node in &self.nodes {
@@ -285,7 +249,7 @@ impl Rig {
 
     /// Fails if a node has exited or panicked.
     pub fn check(&mut self) -> Result<()> {
-        self.nodes.iter_mut().try_for_each(|node| node.check().and_then(|()| no_panic(&node.log())))
+        self.nodes.iter_mut().try_for_each(|node| node.process.check().and_then(|()| no_panic(&node.log())))
     }
 
     pub fn node(&self, id: i32) -> &Node {

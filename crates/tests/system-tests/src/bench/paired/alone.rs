@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use super::rows::{Shape, beside};
 use super::{Bench, LATENCY_RATE, MIB, Topic};
 use crate::bench::method::{Comparison, Run, Table, compare, interleave};
-use crate::cluster::rig::client::Fetch;
+use crate::client::Fetch;
 use crate::cluster::rig::host::{self, Cgroup, Disk};
 use crate::cluster::rig::load::{Template, paced, saturate};
 use crate::cluster::rig::{Program, Rig, TIMEOUT};

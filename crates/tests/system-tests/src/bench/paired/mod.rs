@@ -12,7 +12,7 @@ use anyhow::Result;
 
 use super::load::Load;
 use super::method::{self, Comparison, Options, Results, Run, Table, compare, interleave};
-use crate::cluster::rig::client::Client;
+use crate::client::Client;
 use crate::cluster::rig::load::{IN_FLIGHT, Tail, Template, Work, consume, paced, saturate};
 use crate::cluster::rig::{Program, Rig, TIMEOUT, allow_open_files, host};
 use crate::process::scratch;

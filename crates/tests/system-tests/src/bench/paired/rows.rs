@@ -15,7 +15,7 @@ use crate::bench::floor::{Consumer, Floor};
 use crate::bench::load::Target;
 use crate::bench::method::{Comparison, Cost, Run, Table, compare, measure};
 use crate::bench::report::Figures;
-use crate::cluster::rig::client::Client;
+use crate::client::Client;
 use crate::cluster::rig::host::{self, Cgroup};
 use crate::cluster::rig::load::{IN_FLIGHT, Producer, Template, Work, consume, paced, saturate};
 use crate::cluster::rig::{Rig, TIMEOUT, wait_for};

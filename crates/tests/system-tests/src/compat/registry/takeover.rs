@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use crate::cluster::rig::client::Client;
+use crate::client::Client;
 use crate::cluster::rig::wait_for;
 use crate::frame::{self, Bytes};
 use crate::registry::cluster::rig;

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::{EVENTS, TABLE};
 use crate::batch::{self, Batch};
-use crate::cluster::rig::client::partition::{EARLIEST, LATEST, ReadOptions};
-use crate::cluster::rig::client::{BATCH_HEADER, Client, Layout};
+use crate::client::partition::{EARLIEST, LATEST, ReadOptions};
+use crate::client::{BATCH_HEADER, Client, Layout};
 use crate::cluster::rig::{Rig, wait_for};
 use crate::frame::Bytes;
 

@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::{ensure_no_topic, ensure_values, groups, recopies, switches, write, write_topic};
+use crate::client::{Client, Layout};
 use crate::cluster::nodes::Nodes;
-use crate::cluster::rig::client::{Client, Layout};
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::disaster::check::{self, Snapshot};
 use crate::disaster::drill::{self, MIRROR, at};

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 
 use super::{ensure_no_topic, ensure_values, write, write_topic};
-use crate::cluster::rig::client::Client;
+use crate::client::Client;
 use crate::cluster::rig::wait_for;
 use crate::disaster::drill::{self, at};
 use crate::disaster::lab::{self, Lab, PREFIX, Software};

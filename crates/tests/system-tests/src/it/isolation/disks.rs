@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::probes::{Probes, REQUESTS, Writers};
 use super::{explained, ottla};
+use crate::client::{Client, Fetch, Layout};
 use crate::cluster::coordinators::partition_of;
-use crate::cluster::rig::client::{Client, Fetch, Layout};
 use crate::cluster::rig::host::{self, Cgroup, Disk};
 use crate::cluster::rig::load::plain_batch;
 use crate::cluster::rig::{Node, Rig, TIMEOUT, wait_for};

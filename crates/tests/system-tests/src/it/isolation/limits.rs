@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use super::probes::{Probes, REQUESTS};
 use super::{explained, ottla};
 use crate::batch::Batch;
-use crate::cluster::rig::client::{Client, Fetch};
+use crate::client::{Client, Fetch};
 use crate::cluster::rig::host::Cgroup;
 use crate::cluster::rig::load::plain_batch;
 use crate::cluster::rig::{Node, Rig, allow_open_files};

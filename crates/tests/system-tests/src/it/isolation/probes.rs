@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use crate::batch::{Batch, record};
-use crate::cluster::rig::client::{BATCH_HEADER, Client, Fetch, Layout};
+use crate::client::{BATCH_HEADER, Client, Fetch, Layout};
 use crate::cluster::rig::load::{percentile, plain_batch};
 use crate::cluster::rig::{Node, Rig, wait_for};
 use crate::it::{LIMIT, ops};

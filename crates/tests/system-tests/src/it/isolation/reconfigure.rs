@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 
 use super::{explained, ottla};
-use crate::cluster::rig::client::Client;
+use crate::client::Client;
 use crate::cluster::rig::{Node, Program, Rig, threads, wait_for};
 use crate::process::scratch;
 use crate::server::{System, free_ports};

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::prometheus::{CLUSTER_JOB, NODE_JOB, Prometheus};
 use crate::batch::{self, Batch};
-use crate::cluster::rig::client::{Fetch, Layout, produce_request};
+use crate::client::{Fetch, Layout, produce_request};
 use crate::cluster::rig::{Program, Rig, wait_for};
 use crate::it::ops;
 use crate::process::{self, scratch};

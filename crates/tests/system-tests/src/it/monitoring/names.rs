@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use super::cluster::commit;
 use super::prometheus::promtool;
 use crate::batch::{self, Batch};
-use crate::cluster::rig::client::{Fetch, Layout};
+use crate::client::{Fetch, Layout};
 use crate::cluster::rig::{Node, Program, Rig, TIMEOUT, wait_for};
 use crate::it::ops;
 use crate::process::{self, scratch};

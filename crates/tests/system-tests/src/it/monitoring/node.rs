@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::prometheus::Prometheus;
 use crate::batch::{self, Batch};
-use crate::cluster::rig::client::{BATCH_HEADER, Layout, produce_request};
+use crate::client::{BATCH_HEADER, Layout, produce_request};
 use crate::cluster::rig::host::Disk;
 use crate::cluster::rig::{Node, Program, Rig, TIMEOUT};
 use crate::process::{self, scratch};

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use super::cluster::dashboard_queries;
 use super::prometheus::Prometheus;
 use crate::batch::Batch;
-use crate::cluster::rig::client::{Fetch, Layout};
+use crate::client::{Fetch, Layout};
 use crate::cluster::rig::{Program, Rig, wait_for};
 use crate::it::contents;
 use crate::process::scratch;

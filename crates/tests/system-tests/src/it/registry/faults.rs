@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value, json};
 
 use super::consistency::{Registered, verify, with_writers};
-use crate::cluster::rig::client::partition::Resource;
+use crate::client::partition::Resource;
 use crate::cluster::rig::wait_for;
 use crate::registry::cluster::{Dev, rig};
 use crate::registry::http::{Api, Connection};

@@ -11,7 +11,7 @@ mod validation;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::cluster::rig::client::partition::Resource;
+use crate::client::partition::Resource;
 use crate::machine::Need;
 use crate::registry::cluster::Dev;
 use crate::registry::{TOPIC, avro};

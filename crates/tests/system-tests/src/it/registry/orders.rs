@@ -6,8 +6,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use crate::client::Layout;
 use crate::clients::python;
-use crate::cluster::rig::client::Layout;
 use crate::cluster::rig::wait_for;
 use crate::it::ops;
 use crate::machine::Need;

@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
 use crate::batch::{Batch, produce_request};
-use crate::cluster::rig::client::partition::Resource;
-use crate::cluster::rig::client::{Client, Layout};
+use crate::client::partition::Resource;
+use crate::client::{Client, Layout};
 use crate::cluster::rig::wait_for;
 use crate::registry::cluster::{Dev, rig};
 use crate::registry::records::{Codec, Record, batch, end_offset};

@@ -7,8 +7,8 @@ use std::net::TcpListener;
 use anyhow::{Context, Result, ensure};
 
 use super::{Names, Release, ensure_all};
+use crate::client::Client;
 use crate::cluster::nodes::Nodes;
-use crate::cluster::rig::client::Client;
 use crate::cluster::rig::wait_for;
 use crate::disaster::drill::{self, at};
 use crate::disaster::lab::{Background, Lab, Software};

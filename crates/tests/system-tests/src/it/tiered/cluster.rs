@@ -9,9 +9,9 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::topic::Topic;
+use crate::client::Client;
+use crate::client::partition::Resource;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::cluster::rig::client::Client;
-use crate::cluster::rig::client::partition::Resource;
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::it::ops;
 use crate::server::{NODE_ENVIRONMENT, System, binary, no_panic};

@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 
 use super::cluster::{Env, encryption, report, wait_for_alarm};
 use super::topic::{OFFLOAD, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic, bases};
+use crate::client::partition::{EARLIEST, EARLIEST_LOCAL};
 use crate::cluster::nodes::{Nodes, Shape};
-use crate::cluster::rig::client::partition::{EARLIEST, EARLIEST_LOCAL};
 use crate::cluster::rig::wait_for;
 
 /// Waits until ordinary retention has run on a node, which shows that local retention has had its chance too.

@@ -9,9 +9,7 @@ use super::topic::{
     OFFLOAD, OFFSET_OUT_OF_RANGE, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic, bases,
 };
 use crate::batch::Batch;
-use crate::cluster::rig::client::partition::{
-    EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST_TIERED, Resource,
-};
+use crate::client::partition::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST_TIERED, Resource};
 use crate::server::System;
 
 fn expect_offsets(topic: &Topic, expected: [i64; 4]) -> Result<()> {

@@ -7,9 +7,9 @@ use anyhow::Result;
 use super::cluster::{Env, METADATA_TOPIC, client, let_tasks_run, rejected, wait_for_alarm, wait_for_metric};
 use super::metadata::{lose_topic, snapshot_file};
 use super::topic::{SEGMENT_BATCHES, SEGMENT_RECORDS, TIERED, Topic, bases};
+use crate::client::Layout;
+use crate::client::partition::{EARLIEST, LATEST, Resource};
 use crate::cluster::nodes::Nodes;
-use crate::cluster::rig::client::Layout;
-use crate::cluster::rig::client::partition::{EARLIEST, LATEST, Resource};
 use crate::server::CLUSTER;
 
 /// Creates a topic with four remote segments from two leader epochs.

@@ -9,11 +9,9 @@ use anyhow::{Context, Result, ensure};
 use super::cluster::{Env, METADATA_TOPIC, ONE_METADATA_REPLICA, client, metric, report};
 use super::topic::{SEGMENT_BATCHES, SEGMENT_RECORDS, Topic, bases};
 use crate::batch::{Batch, keyed_record, read_signed, record, take};
+use crate::client::BATCH_HEADER;
+use crate::client::partition::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, ReadOptions, Resource};
 use crate::cluster::nodes::{Nodes, Shape};
-use crate::cluster::rig::client::BATCH_HEADER;
-use crate::cluster::rig::client::partition::{
-    EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, ReadOptions, Resource,
-};
 
 pub fn snapshot_file(nodes: &Nodes) -> PathBuf {
     nodes.node(1).data().join("ottla-tier-metadata.snapshot")

@@ -7,10 +7,8 @@ use anyhow::{Result, ensure};
 
 use super::cluster::{Env, client, partition_report, wait_for_metric};
 use super::topic::{SEGMENT_BATCHES, SEGMENT_RECORDS, TIERED, Topic, bases};
+use crate::client::partition::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, ReadOptions, Resource};
 use crate::cluster::nodes::Shape;
-use crate::cluster::rig::client::partition::{
-    EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, ReadOptions, Resource,
-};
 use crate::cluster::rig::host::Disk;
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::process;

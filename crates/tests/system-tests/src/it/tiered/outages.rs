@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 
 use super::cluster::{Env, METADATA_TOPIC, client, let_tasks_run, partition_report, wait_for_metric};
 use super::topic::{OFFLOAD, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic, bases};
+use crate::client::partition::{EARLIEST, EARLIEST_LOCAL};
 use crate::cluster::nodes::{Nodes, Shape};
-use crate::cluster::rig::client::partition::{EARLIEST, EARLIEST_LOCAL};
 use crate::cluster::rig::wait_for;
 use crate::store::Fault;
 

@@ -11,8 +11,8 @@ use super::topic::{
     OFFLOAD, OFFSET_OUT_OF_RANGE, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic,
 };
 use crate::batch::{Batch, keyed_record};
-use crate::cluster::rig::client::Layout;
-use crate::cluster::rig::client::partition::{EARLIEST_LOCAL, LATEST_TIERED, ReadOptions};
+use crate::client::Layout;
+use crate::client::partition::{EARLIEST_LOCAL, LATEST_TIERED, ReadOptions};
 use crate::cluster::rig::load::plain_batch;
 use crate::cluster::rig::{TIMEOUT, wait_for};
 use crate::store::Fault;

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::cluster::Env;
 use super::topic::{OFFLOAD, SEGMENT_BATCHES, SEGMENT_RECORDS, SMALL_SEGMENTS, TIERED, Topic};
+use crate::client::partition::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use crate::cluster::nodes::{Nodes, Shape};
-use crate::cluster::rig::client::partition::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use crate::server::System;
 
 /// Creates an untiered topic whose first batch is the only one of its producer.

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::{format, tool};
+use crate::client::Client;
 use crate::cluster::nodes::Nodes;
-use crate::cluster::rig::client::Client;
 use crate::cluster::rig::wait_for;
 use crate::disaster::lab::Lab;
 use crate::disaster::log::{Isolation, Log};

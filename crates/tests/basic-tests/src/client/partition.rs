@@ -6,8 +6,8 @@ use super::{
     Client, FIND_COORDINATOR, Fetched, INCREMENTAL_ALTER_CONFIGS, INIT_PRODUCER_ID, LIST_OFFSETS,
     REQUEST_TIMEOUT_MS, Reader,
 };
-use crate::cluster::rig::wait_for;
 use crate::frame::{self, Bytes, FETCH, PRODUCE};
+use crate::retry::wait_for;
 
 const DELETE_RECORDS: i16 = 21;
 const ADD_PARTITIONS_TO_TXN: i16 = 24;

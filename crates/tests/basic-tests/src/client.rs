@@ -1,19 +1,21 @@
-//! A light blocking client for one connection. It reuses its buffer and never decodes records, so it uses
+//! The tests' blocking client for one connection. [`frame`] encodes what no client would send.
+//!
+//! It reuses its buffer and never decodes records, so it uses
 //! little CPU even in an unoptimized build.
 
 pub mod partition;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{AddressFamily, SocketType, sockopt};
 
-use super::{TIMEOUT, wait_for};
 use crate::frame::{self, API_VERSIONS, Bytes, CREATE_TOPICS, FETCH, METADATA, PRODUCE, Reader};
+use crate::retry::{TIMEOUT, wait_for};
 
 const LIST_OFFSETS: i16 = 2;
 const OFFSET_COMMIT: i16 = 8;
@@ -24,6 +26,7 @@ const SYNC_GROUP: i16 = 14;
 const LIST_GROUPS: i16 = 16;
 const DELETE_TOPICS: i16 = 20;
 const INIT_PRODUCER_ID: i16 = 22;
+const DESCRIBE_QUORUM: i16 = 55;
 const CREATE_ACLS: i16 = 30;
 const INCREMENTAL_ALTER_CONFIGS: i16 = 44;
 /// The timeout that requests pass to the broker.
@@ -151,7 +154,16 @@ pub fn produce_request(topic: &str, partitions: &[i32], batch: &[u8], acks: i16)
 pub struct PartitionState {
     pub leader: i32,
     pub leader_epoch: i32,
+    pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
+}
+
+/// A broker's Metadata response.
+#[derive(Debug, Clone, Default)]
+pub struct View {
+    /// The clients' port of each broker that is not fenced.
+    pub brokers: BTreeMap<i32, u16>,
+    pub partitions: BTreeMap<(String, i32), PartitionState>,
 }
 
 /// A Metadata response for one topic.
@@ -190,6 +202,11 @@ impl Client {
     /// Connects with this timeout for every read and write.
     pub fn connect_within(port: u16, timeout: Duration) -> Result<Client> {
         frame::connect(port, timeout).map(Client::on)
+    }
+
+    /// Like [`Client::connect_within`], for any address.
+    pub fn connect_to(at: SocketAddr, timeout: Duration) -> Result<Client> {
+        frame::connect_to(at, timeout).map(Client::on)
     }
 
     /// Connects with socket buffers of this size, so that the kernel holds little of the connection's data.
@@ -273,21 +290,47 @@ impl Client {
         self.call(METADATA, 7, Bytes::new().i32(1).string(topic).i8(1)).map(drop)
     }
 
-    pub fn metadata(&mut self, topic: &str) -> Result<Metadata> {
-        let mut at = self.call(METADATA, 7, Bytes::new().i32(1).string(topic).i8(0))?;
-        let mut metadata = Metadata { brokers: Vec::new(), partitions: BTreeMap::new() };
+    /// Returns the brokers, and the partitions of one topic or of all.
+    pub fn view(&mut self, topic: Option<&str>) -> Result<View> {
+        let topics = topic.map_or(Bytes::new().i32(-1), |topic| Bytes::new().i32(1).string(topic));
+        let (mut at, mut view) = (self.call(METADATA, 7, topics.i8(0))?, View::default());
         at.i32()?;
         for _ in 0..at.i32()? {
-            metadata.brokers.push((at.i32()?, at.string()?, at.i32()?, at.string()?).0);
+            let (id, _host, port, _rack) = (at.i32()?, at.string()?, at.i32()?, at.string()?);
+            view.brokers.insert(id, port.try_into()?);
         }
-        // The cluster id; the controller id, the number of topics and the error code; the name; is_internal.
-        let _ = (at.string()?, at.take(10)?, at.string()?, at.take(1)?);
+        let (_cluster_id, _controller_id) = (at.string()?, at.i32()?);
         for _ in 0..at.i32()? {
-            let (_, index, leader, leader_epoch) = (at.i16()?, at.i32()?, at.i32()?, at.i32()?);
-            let (_, isr, _) = (at.ids()?, at.ids()?, at.ids()?);
-            metadata.partitions.insert(index, PartitionState { leader, leader_epoch, isr });
+            let (_error, name, _is_internal) = (at.i16()?, at.string()?, at.take(1)?);
+            for _ in 0..at.i32()? {
+                let (_error, index, leader, leader_epoch) = (at.i16()?, at.i32()?, at.i32()?, at.i32()?);
+                let (replicas, isr, _offline) = (at.ids()?, at.ids()?, at.ids()?);
+                view.partitions
+                    .insert((name.to_owned(), index), PartitionState { leader, leader_epoch, replicas, isr });
+            }
         }
-        Ok(metadata)
+        Ok(view)
+    }
+
+    pub fn metadata(&mut self, topic: &str) -> Result<Metadata> {
+        let View { brokers, partitions } = self.view(Some(topic))?;
+        let partitions = partitions.into_iter().map(|((_, index), state)| (index, state)).collect();
+        Ok(Metadata { brokers: brokers.into_keys().collect(), partitions })
+    }
+
+    /// Returns the epoch and ID of the quorum's leader, if this controller is it.
+    pub fn quorum_leader(&mut self) -> Result<Option<(i32, i32)>> {
+        let name = "__cluster_metadata";
+        let body = Bytes::new().varint(2).compact_string(name).varint(2).i32(0).raw(&[0, 0, 0]);
+        let mut at = self.exchange(&frame::request(DESCRIBE_QUORUM, 0, 0, true, body))?;
+        at.take(1)?;
+        if at.i16()? != 0 {
+            return Ok(None);
+        }
+        // One topic, its name, one partition, its number.
+        at.take(1 + 1 + name.len() + 1 + 4)?;
+        let (error, id, epoch) = (at.i16()?, at.i32()?, at.i32()?);
+        Ok((error == 0 && id >= 0).then_some((epoch, id)))
     }
 
     /// Returns the state of a partition, which must exist.
@@ -318,6 +361,16 @@ impl Client {
     }
 
     pub fn create_topic(&mut self, name: &str, layout: Layout, configs: &[(&str, &str)]) -> Result<()> {
+        self.request_creation(name, layout, configs)?.success_with_message("CreateTopics")
+    }
+
+    /// Sends CreateTopics, and returns the response at its error code.
+    pub fn request_creation(
+        &mut self,
+        name: &str,
+        layout: Layout,
+        configs: &[(&str, &str)],
+    ) -> Result<Reader<'_>> {
         let body = Bytes::new().i32(1).string(name);
         let body = match layout {
             Layout::Spread(partitions, replicas) => body.i32(partitions).i16(replicas).i32(0),
@@ -330,7 +383,7 @@ impl Client {
         let body = configs.iter().fold(body, |body, (key, value)| body.string(key).string(value));
         let mut at = self.call(CREATE_TOPICS, 2, body.i32(REQUEST_TIMEOUT_MS).i8(0))?;
         let _ = (at.take(8)?, at.string()?);
-        at.success_with_message("CreateTopics")
+        Ok(at)
     }
 
     pub fn delete_topic(&mut self, name: &str) -> Result<()> {
@@ -347,7 +400,7 @@ impl Client {
     }
 
     /// Sends DeleteTopics, and returns the response at its error code.
-    fn request_deletion(&mut self, name: &str) -> Result<Reader<'_>> {
+    pub fn request_deletion(&mut self, name: &str) -> Result<Reader<'_>> {
         let mut at = self.call(DELETE_TOPICS, 1, Bytes::new().i32(1).string(name).i32(REQUEST_TIMEOUT_MS))?;
         let _ = (at.take(8)?, at.string()?);
         Ok(at)
@@ -355,16 +408,26 @@ impl Client {
 
     /// Returns a new producer id, whose epoch is 0.
     pub fn producer_id(&mut self) -> Result<i64> {
-        wait_for("a producer id", || {
-            let mut at = self.call(INIT_PRODUCER_ID, 0, Bytes::new().i16(-1).i32(60_000))?;
-            let _ = (at.i32()?, at.success("InitProducerId")?);
-            at.i64()
-        })
+        wait_for("a producer id", || self.init_producer().map(|(id, _)| id))
+    }
+
+    /// Sends InitProducerId once, and returns the id and the epoch.
+    pub fn init_producer(&mut self) -> Result<(i64, i16)> {
+        let mut at = self.call(INIT_PRODUCER_ID, 0, Bytes::new().i16(-1).i32(60_000))?;
+        let _ = (at.i32()?, at.success("InitProducerId")?);
+        Ok((at.i64()?, at.i16()?))
     }
 
     /// Sends FindCoordinator, which also makes the broker create `__consumer_offsets`.
     pub fn find_coordinator(&mut self, group: &str) -> Result<()> {
-        self.call(FIND_COORDINATOR, 0, Bytes::new().string(group))?.success("FindCoordinator")
+        self.coordinator(group).map(drop)
+    }
+
+    /// Returns the broker that coordinates a group.
+    pub fn coordinator(&mut self, group: &str) -> Result<i32> {
+        let mut at = self.call(FIND_COORDINATOR, 0, Bytes::new().string(group))?;
+        at.success("FindCoordinator")?;
+        at.i32()
     }
 
     /// Joins a new group, which this broker must coordinate.
