@@ -26,4 +26,6 @@ pub mod schema;
 pub mod wire;
 
 pub use api::{APIS, ApiInfo, ApiKey, Listener};
+pub use bytes::Bytes;
 pub use error_code::ErrorCode;
+pub use uuid::Uuid;

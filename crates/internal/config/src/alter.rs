@@ -1,7 +1,5 @@
 //! Applies and validates the operations of AlterConfigs and IncrementalAlterConfigs.
 
-use std::collections::BTreeMap;
-
 use ottla_base::config_list;
 
 use crate::error::ConfigError;
@@ -239,41 +237,6 @@ pub fn is_supported(resource: Resource, name: &str) -> bool {
     resource == Resource::Broker || resource.key(name).is_some()
 }
 
-/// A malformed pair in the `--add-config` syntax. Displays as the remaining text.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{rest}")]
-pub struct ConfigPairError {
-    /// The remaining text, starting at the malformed pair.
-    pub rest: String,
-}
-
-/// Parses the `--add-config` syntax: `k=v,k2=[a,b]`.
-///
-/// # Errors
-/// A pair has no `=`, an invalid name or an unclosed `[`.
-pub fn parse_config_pairs(text: &str) -> Result<BTreeMap<String, String>, ConfigPairError> {
-    let mut out = BTreeMap::new();
-    let mut rest = text.trim();
-    while !rest.is_empty() {
-        let malformed = move || ConfigPairError { rest: rest.to_owned() };
-        let (name, after) = rest.split_once('=').ok_or_else(malformed)?;
-        let (value, next) = match after.strip_prefix('[') {
-            Some(list) => {
-                let (value, next) = list.split_once(']').ok_or_else(malformed)?;
-                (value, next.trim_start().strip_prefix(',').unwrap_or(next))
-            }
-            None => after.split_once(',').unwrap_or((after, "")),
-        };
-        let name = name.trim();
-        if name.is_empty() || name.contains(',') {
-            return Err(malformed());
-        }
-        out.insert(name.to_owned(), value.trim().to_owned());
-        rest = next.trim();
-    }
-    Ok(out)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -353,14 +316,5 @@ mod tests {
             }
         }
         assert_eq!([2, 4, 8, 16, 32].map(|n| Resource::of_wire(n).is_some()), [true; 5]);
-    }
-
-    #[test]
-    fn pairs_of_the_command_line() {
-        assert_eq!(parse_config_pairs("a=1, b=[x,y],c=3"), Ok(map(&[("a", "1"), ("b", "x,y"), ("c", "3")])));
-        assert_eq!(parse_config_pairs("a="), Ok(map(&[("a", "")])));
-        assert_eq!(parse_config_pairs("a=1=2"), Ok(map(&[("a", "1=2")])));
-        assert!(parse_config_pairs("a").is_err());
-        assert_eq!(parse_config_pairs("b=1,a=[x").unwrap_err().to_string(), "a=[x");
     }
 }

@@ -2,7 +2,7 @@
 
 /// Whether `text` is a duration that is not negative.
 #[must_use]
-pub fn is_iso_duration(text: &str) -> bool {
+pub(crate) fn is_iso_duration(text: &str) -> bool {
     iso_nanos(text).is_some_and(|nanos| nanos >= 0)
 }
 

@@ -39,7 +39,7 @@ const CLUSTER_LISTENER_KEYS: [&str; 3] =
 /// Returns the update mode of a broker key, including keys with a listener prefix. Unknown keys are assumed
 /// to belong to plug-ins and may be set at any level.
 #[must_use]
-pub fn update_mode(name: &str) -> Update {
+pub(crate) fn update_mode(name: &str) -> Update {
     match (node_key(name), listener_base(name)) {
         (Some(key), _) => key.update,
         (None, _) if crate::policy::is_key(name) => Update::ReadOnly,

@@ -228,7 +228,7 @@ pub(crate) fn parse_listener(entry: &str) -> Result<RawListener, String> {
 /// An entry without a colon in a list of `key:value` pairs. Displays as the entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{entry}")]
-pub struct CsvMapError {
+pub(crate) struct CsvMapError {
     /// The entry.
     pub entry: String,
 }
@@ -237,7 +237,7 @@ pub struct CsvMapError {
 ///
 /// # Errors
 /// An entry has no colon.
-pub fn parse_csv_map(text: &str) -> Result<Vec<(String, String)>, CsvMapError> {
+pub(crate) fn parse_csv_map(text: &str) -> Result<Vec<(String, String)>, CsvMapError> {
     let mut out = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let (key, value) = entry.rsplit_once(':').ok_or_else(|| CsvMapError { entry: entry.to_owned() })?;

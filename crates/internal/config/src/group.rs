@@ -31,7 +31,7 @@ fn bounds(name: &str) -> (Option<String>, Option<String>) {
 
 /// Returns the value of a group key when the group does not override it.
 #[must_use]
-pub fn group_default(settings: &Settings, name: &str) -> Option<Value> {
+pub(crate) fn group_default(settings: &Settings, name: &str) -> Option<Value> {
     match group_synonym(name) {
         Some(node_key) => match settings.value(node_key.name).ok().flatten()? {
             // The broker's first assignor is the default.
@@ -46,7 +46,7 @@ pub fn group_default(settings: &Settings, name: &str) -> Option<Value> {
 ///
 /// # Errors
 /// The first violation, with Kafka's message.
-pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), ConfigError> {
+pub(crate) fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), ConfigError> {
     for name in after.keys() {
         if group_key(name).is_none() {
             return Err(ConfigError::config(format!("Unknown group config name: {name}")));

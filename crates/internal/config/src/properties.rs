@@ -102,7 +102,7 @@ impl Properties {
     /// Returns the lines that end in a backslash followed by whitespace. The backslash escapes the
     /// whitespace, so the intended line continuation does not happen.
     #[must_use]
-    pub fn broken_continuations(&self) -> &[u32] {
+    pub(crate) fn broken_continuations(&self) -> &[u32] {
         &self.broken
     }
 

@@ -150,7 +150,7 @@ impl Settings {
     /// Returns these settings with the dynamic values `over` on top. As in Kafka, an override removes all
     /// synonyms of its key, so `log.retention.hours` in `over` replaces an underlying `log.retention.ms`.
     #[must_use]
-    pub fn overlaid(&self, over: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn overlaid(&self, over: &BTreeMap<String, String>) -> Self {
         let mut out = self.clone();
         for (key, value) in over {
             for synonym in node_synonyms(key, false) {
@@ -175,15 +175,9 @@ impl Settings {
         }
     }
 
-    /// Creates the problem for an invalid value of `key`.
-    #[must_use]
-    pub fn value_problem(&self, key: &str, error: &ValueError) -> Problem {
-        self.value_problem_of(key, key, error)
-    }
-
-    /// Like `value_problem`, for a value set under `written`, which is `key` with an optional listener
+    /// Describes an invalid value set under `written`, which is `key` with an optional listener
     /// prefix.
-    pub(crate) fn value_problem_of(&self, key: &str, written: &str, error: &ValueError) -> Problem {
+    pub(crate) fn value_problem(&self, key: &str, written: &str, error: &ValueError) -> Problem {
         let known = node_key(key).unwrap_or_else(|| panic!("CONFIG-3: {key} is not in the table"));
         let raw = java_trim(self.raw(written).unwrap_or_default());
         let hidden = known.is_sensitive() || self.is_provided(written);
@@ -277,7 +271,7 @@ impl Settings {
 
     /// A list; `None` where the key has no value.
     #[must_use]
-    pub fn list_or_none(&self, key: &str) -> Option<Vec<String>> {
+    pub(crate) fn list_or_none(&self, key: &str) -> Option<Vec<String>> {
         match self.checked(key)? {
             Value::List(entries) => Some(entries),
             other => panic!("CONFIG-5: {key} is read as a list, but it is {other:?}"),

@@ -51,7 +51,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
 ///
 /// # Errors
 /// The file is UTF-16 and broken.
-pub fn decode_properties(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
+pub(crate) fn decode_properties(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     match decode(bytes) {
         Err(DecodeError { is_utf16: false, .. }) => {
             Ok(latin1(bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)))

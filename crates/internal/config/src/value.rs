@@ -124,7 +124,7 @@ fn parse_double(text: &str) -> Option<f64> {
 
 /// `Double.toString`: digits between 10^-3 and 10^7, else one digit, a point, and an exponent after `E`.
 #[must_use]
-pub fn double_to_java(number: f64) -> String {
+pub(crate) fn double_to_java(number: f64) -> String {
     if number.is_nan() {
         return "NaN".to_owned();
     }

@@ -21,7 +21,7 @@ struct State {
 
 /// One batch's share of the [`Backlog`], released on drop.
 #[derive(Debug)]
-pub struct BacklogPermit {
+pub(crate) struct BacklogPermit {
     backlog: Arc<Backlog>,
     bytes: usize,
 }

@@ -33,7 +33,8 @@ mod quorum_controller;
 mod snapshots;
 
 pub use assignment::{DamagedLog, LocalBroker, LocalRole, LocalRoles, assignment};
-pub use backlog::{Backlog, BacklogPermit};
+pub use backlog::Backlog;
+pub(crate) use backlog::BacklogPermit;
 pub use broker_lifecycle::{
     BrokerLifecycle, DirState, LifecycleEnd, LifecycleHost, LifecycleRequest, LifecycleResponse,
     LifecycleSettings, LifecycleStep,

@@ -62,5 +62,5 @@ pub use config::Config;
 pub use ottla_coordinator::{Journal, LogRecord, Moment, TransactionCheck};
 pub use partition::{java_hash, partition_for};
 pub use record::ReplayError;
-pub use settings::{CoordinatorMetadataImage, NoMetadata, Settings};
+pub use settings::{CoordinatorMetadataImage, Settings};
 pub use shard::{Assign, Assigned, Shard};

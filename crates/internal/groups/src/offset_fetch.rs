@@ -59,7 +59,7 @@ pub fn response(mut groups: Vec<OffsetFetchResponseGroup>, api_version: i16) -> 
 }
 
 /// Builds the result for a group-level error. Version 1 can only report it per partition.
-pub fn group_error(
+pub(crate) fn group_error(
     group: &OffsetFetchRequestGroup,
     error: ErrorCode,
     api_version: i16,

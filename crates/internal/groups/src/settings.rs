@@ -42,7 +42,7 @@ pub trait CoordinatorMetadataImage: Topics + fmt::Debug + Send + Sync {
 
 /// The metadata of a cluster without topics.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct NoMetadata;
+pub(crate) struct NoMetadata;
 
 impl Topics for NoMetadata {
     fn topic(&self, _: &str) -> Option<Topic> {

@@ -103,7 +103,7 @@ impl MetadataVersion {
     }
 
     /// True when going between the two versions crosses a change of record formats, so that it cannot be undone.
-    pub fn metadata_changes_between(self, other: MetadataVersion) -> bool {
+    pub(crate) fn metadata_changes_between(self, other: MetadataVersion) -> bool {
         let (low, high) = if self < other { (self, other) } else { (other, self) };
         (low.0 + 1..=high.0).any(|level| VERSIONS[(level - Self::MINIMUM.0) as usize].1)
     }
@@ -119,7 +119,7 @@ impl MetadataVersion {
     }
 
     /// An ISR shrink must bump the leader epoch (before 3.6-IV0, KAFKA-15021).
-    pub fn bumps_epoch_on_shrink(self) -> bool {
+    pub(crate) fn bumps_epoch_on_shrink(self) -> bool {
         self.0 < 12
     }
 
@@ -129,7 +129,7 @@ impl MetadataVersion {
     }
 
     /// Delegation tokens in metadata (3.6-IV2).
-    pub fn has_delegation_tokens(self) -> bool {
+    pub(crate) fn has_delegation_tokens(self) -> bool {
         self.0 >= 14
     }
 
@@ -164,17 +164,17 @@ impl MetadataVersion {
     }
 
     /// Cordoned log directories (KIP-1066, 4.3-IV0).
-    pub fn has_cordoned_dirs(self) -> bool {
+    pub(crate) fn has_cordoned_dirs(self) -> bool {
         self.0 >= 30
     }
 
     /// CIDR blocks as ACL hosts (KIP-1276, 4.4-IV1).
-    pub fn has_host_blocks(self) -> bool {
+    pub(crate) fn has_host_blocks(self) -> bool {
         self.0 >= 32
     }
 
     /// Controller unregistration (KIP-1312, 4.4-IV2).
-    pub fn has_controller_unregistration(self) -> bool {
+    pub(crate) fn has_controller_unregistration(self) -> bool {
         self.0 >= 33
     }
 

@@ -64,7 +64,7 @@ pub async fn share_consumer(bootstrap: &str, properties: &Properties) -> Result<
 }
 
 /// The exit status after SIGINT.
-pub const INTERRUPTED: u8 = 130;
+pub(crate) const INTERRUPTED: u8 = 130;
 
 /// Handlers for SIGINT and SIGTERM, so that a tool can shut down cleanly.
 pub struct Signals {

@@ -8,7 +8,7 @@ pub type BrokerEpoch = i64;
 pub type PartitionEpoch = i32;
 
 /// The broker epoch of a follower whose Fetch version is below 15. It is not checked (KIP-903).
-pub const UNKNOWN_BROKER_EPOCH: BrokerEpoch = -1;
+pub(crate) const UNKNOWN_BROKER_EPOCH: BrokerEpoch = -1;
 
 /// A registered broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

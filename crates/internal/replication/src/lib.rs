@@ -23,7 +23,8 @@ mod invariants;
 pub mod leader;
 pub mod repair;
 
-pub use brokers::{Broker, BrokerEpoch, BrokerId, Brokers, PartitionEpoch, UNKNOWN_BROKER_EPOCH};
+pub(crate) use brokers::UNKNOWN_BROKER_EPOCH;
+pub use brokers::{Broker, BrokerEpoch, BrokerId, Brokers, PartitionEpoch};
 pub use divergence::{Ends, EpochEnd, compare_ends};
 pub use follower::Follower;
 pub use leader::Leader;

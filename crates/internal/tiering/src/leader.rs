@@ -78,13 +78,6 @@ impl LeaderView {
             .then(|| offsets.clone())
     }
 
-    /// Returns the first offset from the log start offset on that is stored anywhere. It is higher if this replica
-    /// missed a deletion by an earlier leader, or if metadata is missing.
-    pub fn first_stored_offset(&self, remote: &RemoteLog) -> Offset {
-        let first = remote.extents(&self.lineage, self.log_start).next();
-        first.map_or(Offset::MAX, |extent| extent.offsets.start).min(self.local_start())
-    }
-
     /// Returns whether the leader epochs of some remote records are unknown, so that their segments cannot be recognised.
     fn lacks_epochs(&self) -> bool {
         self.log_start < self.local_start().min(self.lineage.known_from())

@@ -119,7 +119,7 @@ pub fn suggest_command(name: &str) -> Option<String> {
 
 /// The implemented Kafka tools, without the `kafka-` prefix. `server-start` is implemented in the server
 /// crate.
-pub const KAFKA_TOOLS: &[&str] = &[
+pub(crate) const KAFKA_TOOLS: &[&str] = &[
     "acls",
     "broker-api-versions",
     "client-metrics",

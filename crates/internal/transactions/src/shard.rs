@@ -13,7 +13,7 @@ mod write;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_base::ids::{ProducerEpoch, ProducerId};
+use ottla_base::ids::ProducerId;
 use ottla_base::mutant;
 use ottla_coordinator::Moment;
 use ottla_protocol::error_code::ErrorCode;
@@ -211,12 +211,6 @@ impl Shard {
             txn.map(|txn| format!("{id} {txn:?}"))
         };
         self.ids.iter().filter_map(stored).collect()
-    }
-
-    /// The producer id and epoch of an id, for checks.
-    pub fn producer_of(&self, transactional_id: &str) -> Option<(ProducerId, ProducerEpoch)> {
-        let txn = self.ids.get(transactional_id)?.txn.as_ref()?;
-        Some((txn.producer_id, txn.epoch))
     }
 
     fn error_response(&self, request: &Request, error: ErrorCode) -> Response {

@@ -328,10 +328,10 @@ impl Copier<'_> {
         while let Some(effect) = self.follower.poll_effect() {
             match effect {
                 Effect::Ignore(name) => self.capture.ignore(&name),
-                Effect::Seek(id, position, current_at_ms) => {
+                Effect::Seek { id, position, current_at_ms } => {
                     self.capture.seek(&id, position.map(|position| Resume { position, current_at_ms }));
                 }
-                Effect::Warn(name, why) => {
+                Effect::Warn { name, why } => {
                     warn!("[Mirror {}] topic {name}: {why}", self.session.definition.name)
                 }
             }

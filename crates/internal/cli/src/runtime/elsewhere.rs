@@ -55,7 +55,7 @@ const CONFIG: &str = "sasl.jaas.config";
 const DEFAULT_MECHANISM: &str = "GSSAPI";
 
 /// The properties that `-Dname=value` sets in `KAFKA_OPTS` and the other variables with JVM options.
-pub fn system_properties() -> SystemProperties {
+pub(crate) fn system_properties() -> SystemProperties {
     SystemProperties::read(&|name| std::env::var(name).ok())
 }
 
@@ -109,7 +109,7 @@ pub fn jaas_file() -> Option<String> {
 
 /// The failure to load the JAAS file that `-Djava.security.auth.login.config` names. The messages quote no secret.
 #[derive(Debug, thiserror::Error)]
-pub enum JaasFileError {
+pub(crate) enum JaasFileError {
     /// The file cannot be read.
     #[error("{path}: {source}\n    next: check the path of -D{} in KAFKA_OPTS", LOGINS)]
     Io {
@@ -154,7 +154,9 @@ fn module(mechanism: &str) -> Option<&'static str> {
 ///
 /// # Errors
 /// The file cannot be read. The message quotes no secret.
-pub fn client_jaas_config(properties: &Properties) -> Result<Option<(&'static str, String)>, JaasFileError> {
+pub(crate) fn client_jaas_config(
+    properties: &Properties,
+) -> Result<Option<(&'static str, String)>, JaasFileError> {
     let logs_in =
         properties.get("security.protocol").is_some_and(|name| name.to_uppercase().starts_with("SASL"));
     if !logs_in || properties.get(CONFIG).is_some() {
@@ -171,7 +173,7 @@ pub fn client_jaas_config(properties: &Properties) -> Result<Option<(&'static st
 ///
 /// # Errors
 /// The file is needed and cannot be read. The message quotes no secret.
-pub fn listener_jaas_configs(settings: &Settings) -> Result<Vec<(String, String)>, JaasFileError> {
+pub(crate) fn listener_jaas_configs(settings: &Settings) -> Result<Vec<(String, String)>, JaasFileError> {
     if unconfigured(settings).is_empty() {
         return Ok(Vec::new());
     }

@@ -77,12 +77,6 @@ impl Stop {
         }
         self
     }
-
-    /// Sets the exit status.
-    pub fn with_code(mut self, code: u8) -> Stop {
-        self.code = code;
-        self
-    }
 }
 
 impl From<io::Error> for Stop {

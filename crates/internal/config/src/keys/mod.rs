@@ -209,13 +209,13 @@ pub fn looks_like_a_key(name: &str) -> bool {
 
 /// Suggests the node key closest to a misspelled `name`.
 #[must_use]
-pub fn suggest_node_key(name: &str) -> Option<&'static str> {
+pub(crate) fn suggest_node_key(name: &str) -> Option<&'static str> {
     nearest(name, NODE.iter().map(|key| key.name))
 }
 
 /// Suggests the topic key closest to a misspelled `name`.
 #[must_use]
-pub fn suggest_topic_key(name: &str) -> Option<&'static str> {
+pub(crate) fn suggest_topic_key(name: &str) -> Option<&'static str> {
     nearest(name, topic::TOPIC.iter().map(|key| key.name))
 }
 

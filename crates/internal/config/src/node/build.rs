@@ -121,7 +121,7 @@ fn check_values(settings: &Settings, errors: &mut Vec<Problem>) {
         if setting.place == Origin::Synonym {
             continue;
         }
-        let problem = settings.value_problem_of(base, name, &error);
+        let problem = settings.value_problem(base, name, &error);
         errors.push(Problem { next: advice(name), ..problem });
     }
     let written = settings.raw("process.roles").map(crate::value::split_list).unwrap_or_default();

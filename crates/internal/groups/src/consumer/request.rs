@@ -84,7 +84,7 @@ impl Default for ConsumerConfig {
 
 impl ConsumerConfig {
     /// Returns the default assignor.
-    pub fn default_assignor(&self) -> Assignor {
+    pub(crate) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }

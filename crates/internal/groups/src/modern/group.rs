@@ -65,7 +65,7 @@ impl<K: Kind> ModernGroup<K> {
     }
 
     /// Returns the number of members.
-    pub fn member_count(&self) -> usize {
+    pub(crate) fn member_count(&self) -> usize {
         self.members.len()
     }
 
@@ -99,7 +99,7 @@ impl<K: Kind> ModernGroup<K> {
     }
 
     /// Returns whether the group subscribes to `topic`.
-    pub fn is_subscribed_to(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.own.reads(&self.members, topic)
     }
 

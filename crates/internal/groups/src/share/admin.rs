@@ -12,7 +12,7 @@ use crate::modern::{GroupMetadata, StepBuilder};
 impl ShareGroup {
     /// Applies the result of InitializeShareGroupState. `known` partitions are initialized; `failed` ones are
     /// retried later.
-    pub fn initialized_by(&mut self, known: &[(Uuid, i32)], failed: &[(Uuid, i32)]) -> Step {
+    pub(crate) fn initialized_by(&mut self, known: &[(Uuid, i32)], failed: &[(Uuid, i32)]) -> Step {
         let mut state = self.own.state.clone().unwrap_or_default();
         for (position, (topic, partition)) in known.iter().chain(failed).enumerate() {
             let Some(initializing) = state.initializing.get_mut(topic) else { continue };
@@ -57,7 +57,7 @@ impl ShareGroup {
 
     /// Starts deleting the share state of `topics`, or of all topics if `None`. Returns the partitions to
     /// delete in the share coordinator; call [`ShareGroup::deleted`] afterwards.
-    pub fn begin_delete(&mut self, topics: Option<&BTreeSet<Uuid>>) -> (Step, Vec<(Uuid, i32)>) {
+    pub(crate) fn begin_delete(&mut self, topics: Option<&BTreeSet<Uuid>>) -> (Step, Vec<(Uuid, i32)>) {
         let mut state = self.own.state.clone().unwrap_or_default();
         let mut gone = Vec::new();
         let is_meant = |topic: &Uuid| topics.is_none_or(|topics| topics.contains(topic));

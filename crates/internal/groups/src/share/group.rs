@@ -45,7 +45,7 @@ pub type ShareGroup = ModernGroup<Share>;
 
 impl ShareGroup {
     /// Returns whether the group has initialized or initializing partitions in the share coordinator.
-    pub fn is_known_to_coordinator(&self) -> bool {
+    pub(crate) fn is_known_to_coordinator(&self) -> bool {
         self.own
             .state
             .as_ref()

@@ -251,7 +251,7 @@ impl StreamsGroup {
     }
 
     /// Assigns tasks at the end of the initial rebalance delay.
-    pub fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &StreamsConfig) -> Step {
+    pub(crate) fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &StreamsConfig) -> Step {
         let mut step = StepBuilder::of(self);
         if !step.group.is_empty() && step.group.own.configured.is_some() {
             step.assign_tasks(wall_ms, topics, config);

@@ -150,7 +150,7 @@ impl Status {
     }
 
     /// Returns whether the topic with this ID may have records that the mirror has not copied itself.
-    pub fn may_predate(&self, id: &str) -> bool {
+    pub(crate) fn may_predate(&self, id: &str) -> bool {
         self.inherited.as_ref().is_none_or(|ids| ids.contains(id))
     }
 
@@ -188,7 +188,7 @@ impl Release {
     }
 
     /// Returns whether the source was fenced before each of the topics was released.
-    pub fn has_only_promotions(&self) -> bool {
+    pub(crate) fn has_only_promotions(&self) -> bool {
         self.request.is_promotion && !self.follows_failover
     }
 

@@ -125,7 +125,7 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     /// Marks a broker as having had an unclean shutdown. It may have lost records, so it also leaves the ELR.
-    pub fn unclean_shutdown(mut self, broker: i32) -> Self {
+    pub(crate) fn unclean_shutdown(mut self, broker: i32) -> Self {
         self.unclean_shutdown = Some(broker);
         self
     }

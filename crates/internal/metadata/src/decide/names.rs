@@ -33,7 +33,7 @@ pub enum TopicNameError {
 ///
 /// # Errors
 /// The first rule that the name breaks.
-pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
+pub(crate) fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() {
         Err(TopicNameError::Empty)

@@ -10,7 +10,7 @@ use ottla_protocol::metadata_records::producer_ids_record::ProducerIdsRecord;
 use super::{Decision, View};
 
 /// Ids in a block.
-pub const PRODUCER_ID_BLOCK: i32 = 1_000;
+pub(crate) const PRODUCER_ID_BLOCK: i32 = 1_000;
 
 /// After the n-th recovery of the quorum, IDs start at no less than n times this.
 const IDS_PER_RECOVERY: i64 = 1 << 40;

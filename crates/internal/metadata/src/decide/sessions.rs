@@ -130,7 +130,7 @@ impl Sessions {
     }
 
     /// Returns the time of the last heartbeat, in milliseconds.
-    pub fn last_contact_ms(&self, id: i32, epoch: i64) -> Option<i64> {
+    pub(crate) fn last_contact_ms(&self, id: i32, epoch: i64) -> Option<i64> {
         self.contacts.get(&(id, epoch)).copied()
     }
 

@@ -62,7 +62,7 @@ impl Delta {
     }
 
     /// Sets the log position of the new image.
-    pub fn set_provenance(&mut self, provenance: Provenance) {
+    pub(crate) fn set_provenance(&mut self, provenance: Provenance) {
         self.after.provenance = provenance;
     }
 

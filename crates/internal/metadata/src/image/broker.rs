@@ -134,7 +134,7 @@ impl Broker {
     }
 
     /// Whether a directory of it is online.
-    pub fn has_online_dir(&self, id: Uuid) -> bool {
+    pub(crate) fn has_online_dir(&self, id: Uuid) -> bool {
         directory::is_online(id, &self.directories)
     }
 
@@ -149,7 +149,7 @@ impl Broker {
     }
 
     /// The directory a new replica is assigned to: its only one, else still unassigned.
-    pub fn default_dir(&self) -> Uuid {
+    pub(crate) fn default_dir(&self) -> Uuid {
         match self.directories.as_slice() {
             [] => directory::MIGRATING,
             [only] => *only,

@@ -19,7 +19,7 @@ pub const GROUP: i8 = 32;
 /// The key whose changes clear eligible leader replicas.
 pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The key that allows elections which may lose records.
-pub const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
+pub(crate) const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 /// The key that keeps new replicas off log directories (KIP-1066).
 pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 

@@ -97,7 +97,7 @@ impl Image {
 
     /// Returns the dynamic value of a topic key: the topic override, or else the value for `node_id`, or else
     /// the cluster default. It is valid only for keys that have the same name on topics and brokers.
-    pub fn dynamic_topic_config(&self, topic: &str, node_id: i32, key: &str) -> Option<&str> {
+    pub(crate) fn dynamic_topic_config(&self, topic: &str, node_id: i32, key: &str) -> Option<&str> {
         self.configs
             .get(&ConfigResource::new(TOPIC, topic), key)
             .or_else(|| self.configs.get(&ConfigResource::new(BROKER, &node_id.to_string()), key))
@@ -120,7 +120,7 @@ impl Image {
     }
 
     /// Returns the effective `unclean.leader.election.enable` of a topic.
-    pub fn unclean_election_enabled(&self, topic: &str, node_id: i32, static_default: bool) -> bool {
+    pub(crate) fn unclean_election_enabled(&self, topic: &str, node_id: i32, static_default: bool) -> bool {
         match self.dynamic_topic_config(topic, node_id, UNCLEAN_LEADER_ELECTION) {
             Some(value) => value.trim().eq_ignore_ascii_case("true"),
             None => static_default,

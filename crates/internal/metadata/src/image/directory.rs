@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use uuid::Uuid;
 
 /// The replica's directory was not recorded yet, because the cluster came from before directory ids.
-pub const MIGRATING: Uuid = Uuid::from_u128(0);
+pub(crate) const MIGRATING: Uuid = Uuid::from_u128(0);
 /// The replica was not placed in a directory yet.
 pub const UNASSIGNED: Uuid = Uuid::from_u128(1);
 /// The replica's directory is one that failed, but which one is not known.

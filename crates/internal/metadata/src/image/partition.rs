@@ -15,9 +15,9 @@ use crate::features::MetadataVersion;
 /// The leader of a partition that has none.
 pub const NO_LEADER: i32 = -1;
 /// In a change record: the leader stays.
-pub const LEADER_UNCHANGED: i32 = -2;
+pub(crate) const LEADER_UNCHANGED: i32 = -2;
 /// In a change record: the recovery state stays.
-pub const RECOVERY_UNCHANGED: i8 = -1;
+pub(crate) const RECOVERY_UNCHANGED: i8 = -1;
 
 /// A short list of broker ids; up to four are stored inline.
 pub type BrokerIds = SmallVec<[i32; 4]>;

@@ -141,11 +141,11 @@ impl Topics {
 }
 
 /// Returns whether a name has characters that collide in metric names.
-pub fn has_collision_chars(name: &str) -> bool {
+pub(crate) fn has_collision_chars(name: &str) -> bool {
     name.contains(['.', '_'])
 }
 
 /// A name as it appears in metric names: dots are underscores.
-pub fn collision_form(name: &str) -> String {
+pub(crate) fn collision_form(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -109,7 +109,12 @@ async fn read(
     let decoders = registry.resolve("t", named).await;
     let schemas = registry.schemas(decoders.ids.clone()).await;
     let decoders = decoders.with(schemas);
-    records.iter().map(|record| Some(decoders.decode(record, part)?.map(|decoded| decoded.json).map_err(|why| why.to_string()))).collect()
+    records
+        .iter()
+        .map(|record| {
+            Some(decoders.decode(record, part)?.map(|decoded| decoded.json).map_err(|why| why.to_string()))
+        })
+        .collect()
 }
 
 /// Decodes one value for each ID.

@@ -17,7 +17,8 @@ use ottla_raft::SnapshotId;
 use crate::batches::MetadataError;
 
 pub use reader::{SnapshotBatch, SnapshotReader};
-pub use store::{Retention, SnapshotStore};
+pub use store::Retention;
+pub(crate) use store::SnapshotStore;
 pub use writer::SnapshotWriter;
 
 pub(crate) use writer::{Download, PartialFileNames, write_bootstrap, write_dynamic_bootstrap};

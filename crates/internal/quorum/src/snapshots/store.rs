@@ -29,7 +29,7 @@ impl Default for Retention {
 
 /// The snapshots of one directory.
 #[derive(Debug)]
-pub struct SnapshotStore {
+pub(crate) struct SnapshotStore {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     known: BTreeMap<SnapshotId, u64>,
@@ -39,7 +39,11 @@ pub struct SnapshotStore {
 impl SnapshotStore {
     /// Scans the directory. Removes partial and deleted files, and snapshots that end before the log start
     /// offset.
-    pub fn recover(disk: Arc<dyn Disk>, directory: &Path, log_start: Offset) -> Result<Self, SnapshotError> {
+    pub(crate) fn recover(
+        disk: Arc<dyn Disk>,
+        directory: &Path,
+        log_start: Offset,
+    ) -> Result<Self, SnapshotError> {
         let io = |source| SnapshotError::Io { path: directory.to_owned(), source };
         let names = disk.list(directory).map_err(io)?;
         let mut store = Self {
@@ -63,22 +67,27 @@ impl SnapshotStore {
     }
 
     /// Ids and sizes, oldest first.
-    pub fn known(&self) -> &BTreeMap<SnapshotId, u64> {
+    pub(crate) fn known(&self) -> &BTreeMap<SnapshotId, u64> {
         &self.known
     }
 
     /// Returns the latest snapshot's id.
-    pub fn latest(&self) -> Option<SnapshotId> {
+    pub(crate) fn latest(&self) -> Option<SnapshotId> {
         self.known.last_key_value().map(|(id, _)| *id)
     }
 
     /// Opens a snapshot.
-    pub fn open(&self, id: SnapshotId) -> Result<SnapshotReader, SnapshotError> {
+    pub(crate) fn open(&self, id: SnapshotId) -> Result<SnapshotReader, SnapshotError> {
         SnapshotReader::open(&*self.disk, &path(&self.directory, id))
     }
 
     /// Reads a byte range of a snapshot for FetchSnapshot.
-    pub fn read(&self, id: SnapshotId, position: u64, max_bytes: usize) -> Result<Bytes, SnapshotError> {
+    pub(crate) fn read(
+        &self,
+        id: SnapshotId,
+        position: u64,
+        max_bytes: usize,
+    ) -> Result<Bytes, SnapshotError> {
         let path = path(&self.directory, id);
         let io = |source| SnapshotError::Io { path: path.clone(), source };
         let file = self.disk.open(&path, OpenMode::Read).map_err(io)?;

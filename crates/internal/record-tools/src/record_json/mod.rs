@@ -68,7 +68,7 @@ pub const GROUP_METADATA: i16 = 2;
 
 /// Decodes the subscriptions and assignments of a classic consumer group in place. Undecodable ones stay in
 /// base64.
-pub fn open_group_metadata(value: &mut Json) {
+pub(crate) fn open_group_metadata(value: &mut Json) {
     if value.get("protocolType") != Some(&Json::text("consumer")) {
         return;
     }
@@ -93,7 +93,7 @@ pub fn open_group_metadata(value: &mut Json) {
 
 /// The failure to decode a control record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ControlRecordError {
+pub(crate) enum ControlRecordError {
     /// No control record has this message name.
     #[error("no control record is called {0}")]
     UnknownName(String),
@@ -115,7 +115,7 @@ pub enum ControlRecordError {
 ///
 /// # Errors
 /// The name or the version is unknown, or the value is malformed.
-pub fn decode_control(name: &str, value: &[u8]) -> Result<Json, ControlRecordError> {
+pub(crate) fn decode_control(name: &str, value: &[u8]) -> Result<Json, ControlRecordError> {
     let message =
         Family::Control.named(name).ok_or_else(|| ControlRecordError::UnknownName(name.to_owned()))?;
     let (version, _) = prefix(value, "value").map_err(ControlRecordError::Malformed)?;
@@ -127,7 +127,7 @@ pub fn decode_control(name: &str, value: &[u8]) -> Result<Json, ControlRecordErr
 
 /// The failure to decode a metadata record. The messages are those of Kafka's `MetadataRecordSerde`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum MetadataRecordError {
+pub(crate) enum MetadataRecordError {
     /// The named header field is truncated or is not a varint.
     #[error("Error while reading {0}")]
     UnreadableHeader(&'static str),
@@ -166,7 +166,7 @@ pub enum MetadataRecordError {
 ///
 /// # Errors
 /// The frame version, type or version is unknown, or the record is malformed.
-pub fn decode_metadata(value: &[u8]) -> Result<Json, MetadataRecordError> {
+pub(crate) fn decode_metadata(value: &[u8]) -> Result<Json, MetadataRecordError> {
     let mut rest = value;
     let (key, version) = frame_header(&mut rest)?;
     let message = Family::Metadata.keyed("metadata", key).ok_or(MetadataRecordError::UnknownType(key))?;

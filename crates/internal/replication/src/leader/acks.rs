@@ -42,7 +42,7 @@ impl Leader {
     }
 
     /// Returns the size of the committed ISR.
-    pub fn in_sync_count(&self) -> usize {
+    pub(crate) fn in_sync_count(&self) -> usize {
         self.isr.len()
     }
 

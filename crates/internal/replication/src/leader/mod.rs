@@ -212,11 +212,6 @@ impl Leader {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// Whether `id` is being added to the replicas.
-    pub fn is_adding(&self, id: BrokerId) -> bool {
-        self.adding.contains(&id)
-    }
-
     /// Returns whether the ISR is smaller than the replica set, not counting replicas that a reassignment is
     /// adding.
     pub fn is_under_replicated(&self) -> bool {

@@ -201,7 +201,7 @@ impl Acls {
 
     /// Whether these are [`Acls::unknown`].
     #[must_use]
-    pub fn are_unknown(&self) -> bool {
+    pub(crate) fn are_unknown(&self) -> bool {
         self.are_unknown
     }
 

@@ -322,7 +322,7 @@ impl Access {
 
     /// Returns whether the operation is allowed on at least one topic.
     #[must_use]
-    pub fn authorize_any_topic(&self, operation: Operation) -> bool {
+    pub(crate) fn authorize_any_topic(&self, operation: Operation) -> bool {
         if let Some(opa) = self.opa() {
             return opa.allows(operation, Resource::Topic(""), Purpose::AnyOfType);
         }

@@ -51,10 +51,10 @@ impl World {
     pub(super) fn apply_effects(&mut self) {
         while let Some(effect) = self.copier.follower.poll_effect() {
             match effect {
-                Effect::Seek(id, position, _) => {
+                Effect::Seek { id, position, .. } => {
                     self.track(self.source.position(&id), position.map_or(0, |it| it.offset))
                 }
-                Effect::Warn(name, why) => self.trace.note(self.now, format_args!("topic {name}: {why}")),
+                Effect::Warn { name, why } => self.trace.note(self.now, format_args!("topic {name}: {why}")),
                 Effect::Ignore(name) => panic!("invariant 78 broken: the mirror no longer follows {name}"),
             }
         }

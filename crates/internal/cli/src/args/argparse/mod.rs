@@ -108,12 +108,6 @@ impl Arg {
         }
     }
 
-    /// Sets the [`Namespace`] key.
-    pub fn dest(mut self, dest: &str) -> Arg {
-        self.dest = dest.to_owned();
-        self
-    }
-
     /// Sets the value type.
     pub fn kind(mut self, kind: Kind) -> Arg {
         self.kind = kind;
@@ -132,14 +126,8 @@ impl Arg {
         self
     }
 
-    /// Sets a default that the help does not show.
-    pub fn default_hidden(mut self, value: impl ToString) -> Arg {
-        self.default_shown = false;
-        self.default(value)
-    }
-
     /// Makes the option a flag without a value.
-    pub fn store_true(mut self) -> Arg {
+    pub(crate) fn store_true(mut self) -> Arg {
         self.action = Action::StoreTrue;
         // argparse4j gives such a flag a default and shows it in the help.
         self.default = Some("false".into());
@@ -176,7 +164,7 @@ impl Arg {
     }
 
     /// Sets the value's placeholder in the help.
-    pub fn metavar(mut self, metavar: &str) -> Arg {
+    pub(crate) fn metavar(mut self, metavar: &str) -> Arg {
         self.metavar = Some(metavar.to_owned());
         self
     }

@@ -95,12 +95,3 @@ pub fn key_values(pairs: &[&str]) -> Vec<(String, String)> {
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect()
 }
-
-/// Like [`key_values`], but a missing value is an error. The message keeps Kafka's stray brace.
-pub fn key_values_strict(pairs: &[&str]) -> Result<Vec<(String, String)>, Stop> {
-    let pairs = key_values(pairs);
-    match pairs.iter().find(|(_, value)| value.is_empty()) {
-        Some((key, _)) => Err(Stop::error(format!("Missing value for key {key}}}"))),
-        None => Ok(pairs),
-    }
-}

@@ -12,7 +12,7 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-pub use checks::{key_values, key_values_strict};
+pub use checks::key_values;
 pub use found::ParsedOptions;
 pub use parse::UsageError;
 
@@ -114,7 +114,8 @@ impl Parser {
     }
 
     /// Adds an option with an optional value.
-    pub fn may_take(&mut self, name: &'static str, about: &str, value: &str, kind: Kind) -> &mut Opt {
+    #[cfg(test)]
+    pub(crate) fn may_take(&mut self, name: &'static str, about: &str, value: &str, kind: Kind) -> &mut Opt {
         self.add(name, about, Takes::Maybe(kind), value)
     }
 
@@ -141,11 +142,6 @@ impl Parser {
         let opt = self.add(name, "", takes, "");
         opt.hidden = true;
         opt.stands_for = Some(new);
-    }
-
-    /// Describes the non-option arguments in the help.
-    pub fn positional_about(&mut self, about: &str) {
-        self.positional = Some(about.to_owned());
     }
 
     /// Does nothing: non-option arguments are always accepted and kept in [`ParsedOptions::rest`].

@@ -1,5 +1,8 @@
 //! Decides which topics a running mirror copies, and which of the source's points it records.
 //!
+//! A *point* is a set of offsets of all partitions that splits no transaction, and a topic's *cut* is its part of one. A *session*
+//! lasts from the start of a mirror's agent until it stops or loses its source.
+//!
 //! A point is recorded once the destination has committed its records. A topic that cannot be copied, because of the source or
 //! the destination, does not hold that up: the point keeps the topic's last cut, and names it.
 
@@ -21,7 +24,7 @@ pub(super) use topics::{COPY_AGAIN, DELETED};
 /// The number of points that wait for their batches to commit.
 const MAX_PENDING_POINTS: usize = 4;
 /// How long a copy that commits nothing may hold up the points. That is longer than the election after the loss of a broker.
-pub const PATIENCE_MS: i64 = 12_000;
+pub(crate) const PATIENCE_MS: i64 = 12_000;
 /// How long the batches of such a copy may take the others' space in the queue when it is tried again.
 const RETRY_PATIENCE_MS: i64 = 1_000;
 
@@ -30,10 +33,22 @@ const RETRY_PATIENCE_MS: i64 = 1_000;
 pub enum Effect {
     /// Stop reading the topic, and leave it out of the source's points.
     Ignore(String),
-    /// Read the partition after this position. Its copy last had everything at this time.
-    Seek(PartitionId, Option<Position>, i64),
-    /// Log this about the topic.
-    Warn(String, String),
+    /// Read a partition from another position.
+    Seek {
+        /// The partition.
+        id: PartitionId,
+        /// The position after which to read.
+        position: Option<Position>,
+        /// When its copy last had everything.
+        current_at_ms: i64,
+    },
+    /// Log a problem of a topic.
+    Warn {
+        /// The topic.
+        name: String,
+        /// The problem.
+        why: String,
+    },
 }
 
 /// The state of one session of a mirror's agent. Call [`Follower::poll_effect`] after every other call.
@@ -166,7 +181,7 @@ impl Follower {
             return;
         }
         let current_at_ms = self.status.topics.get(&*id.topic).map_or(0, |topic| topic.current_at_ms);
-        self.effects.push_back(Effect::Seek(id, position, current_at_ms));
+        self.effects.push_back(Effect::Seek { id, position, current_at_ms });
     }
 
     /// Handles that the source's log starts at `to`, when the copy ends at `from`. Returns whether that is a gap.
@@ -186,7 +201,7 @@ impl Follower {
             "the source has deleted the offsets {from} to {} of {id} before they were copied",
             to - 1
         );
-        self.effects.push_back(Effect::Warn(id.topic.to_string(), why));
+        self.effects.push_back(Effect::Warn { name: id.topic.to_string(), why });
         true
     }
 
@@ -213,7 +228,7 @@ impl Follower {
     fn set_problem(&mut self, name: &str, problem: Option<String>) {
         let topic = self.status.topics.entry(name.to_owned()).or_default();
         if let Some(why) = problem.as_ref().filter(|_| topic.problem != problem) {
-            self.effects.push_back(Effect::Warn(name.to_owned(), why.clone()));
+            self.effects.push_back(Effect::Warn { name: name.to_owned(), why: why.clone() });
         }
         topic.problem = problem;
     }
@@ -221,7 +236,7 @@ impl Follower {
     /// Takes the topics that the source's points leave out now.
     pub fn handle_left_out(&mut self, left_out: BTreeMap<String, String>) {
         for (name, why) in left_out.iter().filter(|(name, _)| !self.unreadable.contains_key(*name)) {
-            self.effects.push_back(Effect::Warn(name.clone(), going_on_without(why)));
+            self.effects.push_back(Effect::Warn { name: name.clone(), why: going_on_without(why) });
         }
         self.unreadable.extend(left_out);
     }
@@ -237,7 +252,7 @@ impl Follower {
                 self.effects.push_back(Effect::Ignore(name.clone()));
             }
             if self.followed.contains_key(&name) && self.stalled.insert(name.clone(), why.clone()).is_none() {
-                self.effects.push_back(Effect::Warn(name, going_on_without(&why)));
+                self.effects.push_back(Effect::Warn { name, why: going_on_without(&why) });
             }
         }
     }

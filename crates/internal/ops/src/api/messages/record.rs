@@ -113,9 +113,10 @@ impl RecordField {
                     (0..=max_bytes.min(decoded.json.len())).rfind(|end| decoded.json.is_char_boundary(*end));
                 let json = decoded.json[..end.unwrap_or(0)].to_owned();
                 let is_cut = json.len() < decoded.json.len();
-                let SchemaId::Number(schema_id) = decoded.id else { unreachable!("OPS-20 the console loads schemas only by number") };
-                field.decoded =
-                    Some(DecodedField { json, is_cut, schema_id, format: decoded.format.into() });
+                let SchemaId::Number(schema_id) = decoded.id else {
+                    unreachable!("OPS-3 the console loads schemas only by number")
+                };
+                field.decoded = Some(DecodedField { json, is_cut, schema_id, format: decoded.format.into() });
             }
             Some(Err(why)) => field.decode_error = Some(why.to_string()),
             None => {}

@@ -34,7 +34,7 @@ pub(super) use status::fetch_reports;
 pub use status::{BrokerStatus, PartitionStatus, TierError, TierStatus};
 
 /// The DescribeConfigs key of a broker's [`TierReport`], as JSON. The value is `null` if tiered storage is off.
-pub const REPORT_KEY: &str = <Option<TierReport>>::KEY;
+pub(crate) const REPORT_KEY: &str = <Option<TierReport>>::KEY;
 
 use super::{Output, OutputFormat, block_on, end, join};
 use crate::json_output;
