@@ -40,7 +40,10 @@ test.describe('three nodes', () => {
       await expect(badge(page)).toContainText('Down');
       expect(await health(cluster)).toMatch(new RegExp(`^down\n.*${topic}-0 is damaged at offset`));
       await screenshot(page, `overview-damage-${topic}`);
-      expect(await cluster.api(`/api/topics?search=${topic}`)).toMatchObject({ unhealthy: 1, topics: [{ damaged: 1 }] });
+      expect(await cluster.api(`/api/topics?search=${topic}`)).toMatchObject({
+        unhealthy: 1,
+        topics: [{ damaged: 1 }],
+      });
       await cluster.run(['repair', '-b', cluster.bootstrap, '-t', topic, '-p', '0', '--yes']);
       await expect(page.getByText('The cluster is healthy')).toBeVisible();
     }

@@ -144,7 +144,8 @@ test('a retention has a unit, and only a shorter one warns of deletion', async (
 
 test('a record is produced with the topic’s schema, as the chosen Protobuf message', async ({ page, cluster }) => {
   await cluster.createTopic('events');
-  const schema = 'syntax = "proto3"; package shop; message Order { int64 id = 1; } message Refund { string why = 1; map<string, int32> items = 2; }';
+  const schema =
+    'syntax = "proto3"; package shop; message Order { int64 id = 1; } message Refund { string why = 1; map<string, int32> items = 2; }';
   await cluster.api('/api/schemas/events-value/versions', { body: { format: 'PROTOBUF', schema } });
   await page.goto('/#/topics/events/records');
   await button(page, 'Produce').click();

@@ -4126,7 +4126,8 @@ export interface components {
             to: number;
             /**
              * Format: int64
-             * @description The number of offsets in the log that are skipped, or, if negative, read again. Null without `from`.
+             * @description The number of offsets in the log that are skipped, or, if negative, read again. Without `from`, they are counted from the
+             *     start of the log, as in the lag.
              */
             skipped: number | null;
             /** @description Whether the requested offset is outside the log, so that the log's start or end is used. */
@@ -5295,7 +5296,7 @@ export interface components {
             partitions: number;
             /**
              * Format: uint
-             * @description The number of matching topics with an offline or under-replicated partition.
+             * @description The number of matching topics with an offline, damaged or under-replicated partition.
              */
             unhealthy: number;
             topics: components["schemas"]["TopicRow"][];
@@ -5335,6 +5336,8 @@ export interface components {
             replicas: number[];
             in_sync: number[];
             offline: number[];
+            /** @description Whether a broker has reported its replica as damaged. */
+            is_damaged: boolean;
             /**
              * Format: int64
              * @description The log start offset.
@@ -5468,6 +5471,11 @@ export interface components {
              */
             under_min_isr: number;
             /**
+             * Format: uint
+             * @description The number of partitions with a damaged replica. Brokers report them only to a user with DescribeConfigs on the cluster.
+             */
+            damaged: number;
+            /**
              * Format: int64
              * @description End offsets minus start offsets, which includes compacted records and transaction markers. Null if a
              *     leader did not respond.
@@ -5575,7 +5583,7 @@ export interface components {
             gaps: components["schemas"]["HistoryGap"][];
         };
         /** @description The outcome of the transaction that wrote a record. */
-        TransactionOutcome: ("committed" | "aborted") | "open" | "unstable";
+        TransactionOutcome: "committed" | "aborted" | "open" | "unstable";
         /** @description What could not be checked. A problem may be hidden there. */
         Unchecked: {
             /** @constant */

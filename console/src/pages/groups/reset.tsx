@@ -58,7 +58,8 @@ function Preview({ partitions, left_out }: Result) {
             sortBy: (row) => row.skipped,
             cell: (row) => (
               <>
-                <Effect skipped={row.skipped} isFirst={row.from == null} /> {row.is_clamped && <span class="muted small">{t.clamped}</span>}
+                <Effect skipped={row.skipped} isFirst={row.from == null} />{' '}
+                {row.is_clamped && <span class="muted small">{t.clamped}</span>}
               </>
             ),
           },

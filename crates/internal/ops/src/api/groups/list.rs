@@ -344,6 +344,6 @@ mod tests {
         let all: BTreeSet<_> = (0..3).map(|partition| TopicPartition::new("t", partition)).collect();
         let ends = |count| all.iter().take(count).map(|at| (at.clone(), 0)).collect();
         assert_eq!(unknown_lag(&all, &ends(3)), None);
-        assert!(unknown_lag(&all, &ends(1)).is_some_and(|notice| notice.ends_with("t-1 and 1 more")));
+        assert!(unknown_lag(&all, &ends(1)).is_some_and(|notice| notice.contains("t-1 and 1 more,")));
     }
 }

@@ -100,8 +100,12 @@ pub(super) async fn reset(
     }
 
     let new = resolve(&cluster, &plan, plan.targets(&scope, body.previewed_offsets.as_ref())?).await?;
-    let call =
-        call.pinned(new.iter().map(|(at, it)| (known.id(&at.topic), it.from, it.to)).collect::<Vec<_>>())?;
+    // Retention may have passed a previewed offset since, which skips nothing more.
+    let previewed =
+        |at: &TopicPartition| body.previewed_offsets.as_ref()?.get(&at.to_string())?.parse::<i64>().ok();
+    let moves: Vec<_> =
+        new.iter().map(|(at, it)| (known.id(&at.topic), it.from, previewed(at).unwrap_or(it.to))).collect();
+    let call = call.pinned(moves)?;
     let left_out: Vec<String> =
         scope.iter().filter(|at| !new.contains_key(*at)).map(ToString::to_string).collect();
     if new.is_empty() {

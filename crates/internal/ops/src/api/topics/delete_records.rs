@@ -107,8 +107,13 @@ pub(super) async fn delete(
         return Err(operation.denied());
     }
     let partitions = plan(&call, &cluster, &topic, bound, limits.as_ref()).await?;
-    let call =
-        call.pinned((topic.topic_id, partitions.iter().map(|row| row.new_start_offset).collect::<Vec<_>>()))?;
+    // Retention may have passed a previewed offset since, which deletes nothing more.
+    let previewed = |row: &RecordsDeletedInPartition| {
+        limits.as_ref().and_then(|limits| limits.get(&row.partition).copied())
+    };
+    let offsets: Vec<i64> =
+        partitions.iter().map(|row| previewed(row).unwrap_or(row.new_start_offset)).collect();
+    let call = call.pinned((topic.topic_id, offsets))?;
     let entries: Vec<_> = partitions
         .iter()
         .map(|row| json!({"topic": name, "partition": row.partition, "offset": row.new_start_offset}))

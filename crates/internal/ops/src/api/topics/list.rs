@@ -80,11 +80,16 @@ pub(super) async fn list(call: Call, parameters: TopicListParameters) -> Result<
 
     let by = parameters.sort.unwrap_or(TopicSort::Name);
     let mut details = Details::default();
-    details.fetch(&call, &cluster, &topics, &[by.needs(), &[Detail::Damage]].concat()).await;
-    let unhealthy = topics.iter().filter(|topic| status(topic, &details) != (0, 0, 0)).count();
+    details.fetch(&call, &cluster, &topics, by.needs()).await;
+    let in_sync: Vec<String> = topics
+        .iter()
+        .filter(|topic| unhealthy(topic) == (0, 0))
+        .map(|topic| name_of(topic).to_owned())
+        .collect();
     sort(&mut topics, &details, by, parameters.order);
     let (all, topics) = page(&call.target, 500, 50, topics)?;
     details.fetch(&call, &cluster, &topics, Details::ALL).await;
+    let unhealthy = all - in_sync.iter().filter(|topic| details.damaged(topic) == 0).count();
     let missing_rates = details.missing_rates(&topics);
     let topics = topics.iter().map(|topic| details.row(topic)).collect();
     Ok(TopicList { all, partitions, unhealthy, topics, gaps: details.gaps, missing_rates })
@@ -93,7 +98,8 @@ pub(super) async fn list(call: Call, parameters: TopicListParameters) -> Result<
 impl TopicSort {
     fn needs(self) -> &'static [Detail] {
         match self {
-            Self::Name | Self::Partitions | Self::ReplicationFactor | Self::Status => &[],
+            Self::Name | Self::Partitions | Self::ReplicationFactor => &[],
+            Self::Status => &[Detail::Damage],
             Self::Size => &[Detail::Sizes],
             Self::RemoteSize => &[Detail::Policies, Detail::Tiers],
             Self::Records => &[Detail::Offsets],
