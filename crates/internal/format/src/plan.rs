@@ -45,11 +45,33 @@ pub struct FormatPlan {
 }
 
 impl Voters {
-    /// Returns a new dynamic quorum in which this controller is the only voter. Use it on one node of a cluster at most.
+    /// Returns a new dynamic quorum for a cluster with a single controller.
+    ///
+    /// # Errors
+    /// The node is not a controller, or `controller.quorum.bootstrap.servers` lists several. Each of them would start a quorum of its own.
+    pub fn standalone(config: &NodeConfig) -> Result<Voters, FormatError> {
+        if config.quorum.bootstrap_servers.len() > 1 {
+            let why = "a standalone controller starts a quorum of its own, but controller.quorum.bootstrap.servers lists several; format them with the same Voters::initial_controllers";
+            return Err(FormatError(why.into()));
+        }
+        Voters::forced_standalone(config)
+    }
+
+    /// Parses the initial voters of a dynamic quorum: `id@host:port:directory`, separated by commas.
+    ///
+    /// # Errors
+    /// An entry is malformed.
+    pub fn initial_controllers(list: &str) -> Result<Voters, FormatError> {
+        let voters = list.split(',').map(|entry| initial_controller(entry.trim()).map_err(FormatError));
+        voters.collect::<Result<_, _>>().map(Voters::First)
+    }
+
+    /// Like [`Voters::standalone`], for the first controller of a quorum that others will join. Use it on one node only, and never
+    /// for a disk that replaces a lost one.
     ///
     /// # Errors
     /// The node is not a controller.
-    pub fn standalone(config: &NodeConfig) -> Result<Voters, FormatError> {
+    pub fn forced_standalone(config: &NodeConfig) -> Result<Voters, FormatError> {
         if !config.roles.controller {
             return Err(FormatError("You can only use --standalone on a controller.".into()));
         }
@@ -109,4 +131,39 @@ fn controller_address(config: &NodeConfig) -> Result<HostPort, String> {
 pub fn own_voter(config: &NodeConfig, directory_id: Uuid) -> Result<Voter, String> {
     let listener = config.listeners.controller_names.first().map_or("", String::as_str);
     Ok(voter(ReplicaKey::new(config.node_id, directory_id), listener, controller_address(config)?))
+}
+
+/// `id@host:port:directory`.
+fn initial_controller(text: &str) -> Result<(i32, String, u16, Uuid), String> {
+    let bad = || {
+        format!(
+            "'{text}' is not a valid initial controller; expected id@host:port:directory, as in 0@example.com:9093:JEXY6aqzQY-32P5TStzaFg"
+        )
+    };
+    let (address, directory) = text.rsplit_once(':').ok_or_else(bad)?;
+    let (id, address) = address.split_once('@').ok_or_else(bad)?;
+    let (host, port) = address.rsplit_once(':').ok_or_else(bad)?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let directory = uuid_text::decode(directory).map_err(|error| format!("{}: {error}", bad()))?;
+    Ok((id.parse().map_err(|_| bad())?, host.to_owned(), port.parse().map_err(|_| bad())?, directory))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(quorum: &str) -> NodeConfig {
+        let text = format!(
+            "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://a:1\ncontroller.listener.names=CONTROLLER\ncontroller.quorum.{quorum}"
+        );
+        NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config
+    }
+
+    #[test]
+    fn no_plan_starts_a_second_quorum_by_accident() {
+        let alone = Voters::standalone(&config("bootstrap.servers=a:1")).unwrap();
+        assert!(Voters::standalone(&config("bootstrap.servers=a:1,b:1")).is_err());
+        assert!(FormatPlan::new(&config("voters=1@a:1,2@b:1"), "id", alone).is_err());
+        assert!(FormatPlan::new(&config("bootstrap.servers=a:1"), "id", Voters::Static).is_err());
+    }
 }

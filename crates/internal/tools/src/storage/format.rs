@@ -11,7 +11,6 @@ use ottla_format::{FormatPlan, Voters, format};
 use ottla_metadata::decide::Bootstrap;
 use ottla_metadata::features::{self, KRAFT_VERSION, METADATA_VERSION};
 use ottla_protocol::metadata_records::MetadataRecord;
-use uuid::Uuid;
 
 use super::{arguments, features as feature_flags};
 use crate::scram;
@@ -89,14 +88,10 @@ fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, St
         return Ok(Voters::Elsewhere);
     }
     if let Some(list) = &options.initial_controllers {
-        return list
-            .split(',')
-            .map(|v| initial_controller(v.trim()))
-            .collect::<Result<_, _>>()
-            .map(Voters::First);
+        return Voters::initial_controllers(list).map_err(|error| error.0);
     }
     if options.standalone {
-        let voters = Voters::standalone(config).map_err(|error| error.0)?;
+        let voters = Voters::forced_standalone(config).map_err(|error| error.0)?;
         if config.quorum.bootstrap_servers.len() > 1 {
             eprintln!(
                 "warning: --standalone starts a new quorum. Use it on only one node, and never for a disk that replaces a lost one; \
@@ -117,21 +112,6 @@ fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, St
         ));
     }
     Ok(Voters::Elsewhere)
-}
-
-/// `id@host:port:directory`.
-fn initial_controller(text: &str) -> Result<(i32, String, u16, Uuid), String> {
-    let bad = || {
-        format!(
-            "'{text}' is not a valid initial controller; expected id@host:port:directory, as in 0@example.com:9093:JEXY6aqzQY-32P5TStzaFg"
-        )
-    };
-    let (address, directory) = text.rsplit_once(':').ok_or_else(bad)?;
-    let (id, address) = address.split_once('@').ok_or_else(bad)?;
-    let (host, port) = address.rsplit_once(':').ok_or_else(bad)?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let directory = uuid_text::decode(directory).map_err(|error| format!("{}: {error}", bad()))?;
-    Ok((id.parse().map_err(|_| bad())?, host.to_owned(), port.parse().map_err(|_| bad())?, directory))
 }
 
 fn bootstrap(options: &arguments::Format, voters: &Voters, config: &NodeConfig) -> Result<Bootstrap, String> {
