@@ -155,7 +155,7 @@ impl Stage {
     fn next_assignment(&mut self) -> Assign {
         self.restart();
         self.beat("last", 0);
-        self.assign.clone().expect("an task")
+        self.assign.clone().expect("a task")
     }
 
     fn beat(&mut self, member: &str, member_epoch: i32) {

@@ -15,7 +15,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::connections::{Activity, InProgress};
 
@@ -105,7 +105,7 @@ where
             () = idled(limits, activity) => {}
         }
     };
-    drive(connection, expired, activity, http1::Connection::graceful_shutdown).await
+    drive(connection, expired, limits, activity, http1::Connection::graceful_shutdown).await
 }
 
 /// Serves HTTP/2 until the connection closes or reaches its lifetime.
@@ -139,7 +139,7 @@ where
             TokioIo::new(stream),
             service_fn(|request| tracked(activity.begin_request(), handle(request))),
         );
-    drive(connection, aged(limits), activity, http2::Connection::graceful_shutdown).await
+    drive(connection, aged(limits), limits, activity, http2::Connection::graceful_shutdown).await
 }
 
 async fn tracked<B>(
@@ -204,10 +204,13 @@ async fn idled(limits: &Limits, activity: &Activity) {
 async fn drive<C: Future<Output = hyper::Result<()>>>(
     connection: C,
     expired: impl Future<Output = ()>,
+    limits: &Limits,
     activity: &Activity,
     end: impl FnOnce(Pin<&mut C>),
 ) -> hyper::Result<()> {
     let mut connection = pin!(connection);
+    // A connection that is still writing a buffered response looks idle, so it keeps the rest of its lifetime.
+    let end_of_life = Instant::now() + limits.lifetime.unwrap_or_default();
     tokio::select! {
         biased;
         ended = connection.as_mut() => return ended,
@@ -216,13 +219,14 @@ async fn drive<C: Future<Output = hyper::Result<()>>>(
     match activity.usage() {
         usage if !usage.has_served => Ok(()),
         usage if usage.watches > 0 => connection.await,
-        _ => timeout(GRACE, connection).await.unwrap_or(Ok(())),
+        _ => timeout_at(end_of_life.max(Instant::now()) + GRACE, connection).await.unwrap_or(Ok(())),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::time::timeout;
 
     use super::*;
 

@@ -56,13 +56,13 @@ pub struct TieredConfig {
     pub custom_metadata_max_bytes: usize,
     /// `follower.fetch.last.tiered.offset.enable`
     pub fetch_last_tiered_offset: bool,
-    /// `rlmm.config.remote().log.metadata.topic.num.partitions`
+    /// `rlmm.config.remote.log.metadata.topic.num.partitions`
     pub metadata_partitions: i32,
-    /// `rlmm.config.remote().log.metadata.topic.replication.factor`, if it is set.
+    /// `rlmm.config.remote.log.metadata.topic.replication.factor`, if it is set.
     pub metadata_replication_factor: Option<i16>,
-    /// `rlmm.config.remote().log.metadata.topic.min.isr`, if it is set.
+    /// `rlmm.config.remote.log.metadata.topic.min.isr`, if it is set.
     pub metadata_min_isr: Option<i16>,
-    /// `rlmm.config.remote().log.metadata.topic.retention.ms`
+    /// `rlmm.config.remote.log.metadata.topic.retention.ms`
     pub metadata_retention_ms: i64,
 }
 

@@ -39,8 +39,8 @@ fn plugin_keys_are_accepted_and_never_shown() {
         "remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager",
         "remote.log.storage.manager.impl.prefix=own.",
         "own.storage.aws.secret.access.key=hunter2",
-        "rlmm.config.remote().log.metadata.common.client.ssl.key.password=hunter2",
-        "rlmm.config.remote().log.metadata.topic.replication.factor=2",
+        "rlmm.config.remote.log.metadata.common.client.ssl.key.password=hunter2",
+        "rlmm.config.remote.log.metadata.topic.replication.factor=2",
     ];
     let Loaded { config, warnings, unserved } = load(BROKER, &lines).unwrap();
     assert_eq!((warnings, unserved), (vec![], vec![]));
@@ -71,7 +71,7 @@ fn other_classes_and_invalid_numbers_are_rejected() {
         assert!(load(BROKER, &[URL, &line]).unwrap().unserved[0].message.starts_with(&line));
         assert_eq!(load(BROKER, &[&line]).unwrap().unserved, [], "unused while tiered storage is off");
     }
-    let error = load(BROKER, &[URL, "rlmm.config.remote().log.metadata.topic.num.partitions=0"]).unwrap_err();
+    let error = load(BROKER, &[URL, "rlmm.config.remote.log.metadata.topic.num.partitions=0"]).unwrap_err();
     assert!(error.contains("num.partitions must be an integer from 1"), "{error}");
 }
 

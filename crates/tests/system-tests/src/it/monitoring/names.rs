@@ -54,7 +54,7 @@ const SPELLINGS: [Spelling; 3] = [
 gauge network_socketserver_networkprocessoravgidle_percent -
 gauge server_kafkarequesthandlerpool_requesthandleravgidle_percent -
 gauge server_raftmetrics_{current_vote,commit_latency_avg,append_records_rate,fetch_records_rate,election_latency_avg} -
-gauge server_raftmetrics_current_state current_state state
+gauge server_raftmetrics_current_state current_state
 counter server_raftchannelmetrics_{incoming_byte,outgoing_byte,request,response}_total -
 counter server_socket_server_metrics_connection_{creation,close}_total listener=PLAINTEXT networkProcessor >0
 gauge server_socket_server_metrics_connections_software listener networkProcessor clientSoftwareName clientSoftwareVersion
