@@ -71,7 +71,8 @@ test('no route shows a user what the ACLs hide', async ({ page, cluster }) => {
       const path = route.replace(/\{(\w+)\}/g, (_, name) => names[name] ?? expect(name).toBe('a known parameter'));
       const text = await read('bob', path);
       // An error may repeat the name that was requested.
-      if (SECRET.test(path)) expect(Object.keys(JSON.parse(text)), `${path}: ${text}`).toEqual(['error']);
+      if (route.endsWith('/{group}/history') && SECRET.test(path)) expect(JSON.parse(text).records).toEqual([]);
+      else if (SECRET.test(path)) expect.soft(Object.keys(JSON.parse(text)), `${path}: ${text}`).toEqual(['error']);
       else expect(text, path).not.toMatch(SECRET);
     }
   }

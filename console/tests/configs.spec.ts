@@ -117,13 +117,13 @@ test.describe('with three nodes', () => {
   });
 
   test('keeps secrets out of responses, and other values intact in commands', async ({ page, cluster }) => {
-    const [key, secret] = ['listener.name.spare.ssl.key.password', 'correct-horse'];
+    const [key, secret] = ['listener.name.plaintext.ssl.key.password', 'correct-horse'];
     const responses: Promise<string>[] = [];
     page.on(
       'response',
       (response) => response.url().includes('/api/') && responses.push(response.text().catch(() => '')),
     );
-    await page.goto('/#/nodes/1/settings?search=spare');
+    await page.goto('/#/nodes/1/settings?search=name.plaintext');
     await button(page, 'Set a key').click();
     await dialog(page).getByLabel('Key', { exact: true }).fill(key);
     await expect(value(page)).toHaveAttribute('type', 'password');
@@ -142,7 +142,7 @@ test.describe('with three nodes', () => {
     await cluster.shell(`echo ${key}=${secret} > changes.properties; ${command}`);
     await expectOverrides(cluster, broker(1)).toEqual([`${key}=null`]);
 
-    const [path, odd] = ['listener.name.spare.ssl.keystore.location', `/a [b], 'c' "d" $(e) \\ 한글`];
+    const [path, odd] = ['listener.name.plaintext.ssl.keystore.location', `/a [b], 'c' "d" $(e) \\ 한글`];
     const preview = await cluster.api('/api/nodes/2/configs/alter?dry_run', { body: { set: { [path]: odd } } });
     await cluster.shell(preview.command);
     await expectOverrides(cluster, broker(2)).toContain(`${path}=${odd}`);

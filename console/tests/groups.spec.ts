@@ -156,7 +156,7 @@ test('shows the lag and the owner of each partition, and explains idle members a
   await expectNoOverflow(page);
   await screenshot(page, 'group');
 
-  await rows(page, 'Lag by partition').getByRole('link').click();
+  await rows(page, 'Lag by partition').getByRole('link', { name: '<b>first</b>' }).click();
   await expect(cells(page, 'Members', 4)).toHaveText(['single-0']);
   await page.getByRole('searchbox').fill('');
   await expect(cells(page, 'Members', 2)).toHaveText(['<b>first</b>', 'second']);

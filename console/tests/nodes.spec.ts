@@ -346,6 +346,7 @@ test.describe('three brokers', () => {
     await screenshot(page, 'nodes-degraded');
 
     await cluster.restart(3);
+    await page.goto(`${cluster.url(3)}/#token=${cluster.token(3)}`);
     await page.goto(`${cluster.url(3)}/#/nodes/reassignments`);
     await expect(page.getByText('No run on this node is managing these moves')).toBeVisible();
     await screenshot(page, 'rebalance-orphaned');

@@ -309,9 +309,7 @@ test('produces a record, and the command does the same', async ({ page, cluster 
   await button(page, 'Produce').click();
   await field(page, 'Value format').selectOption('Null (tombstone)');
   await button(page, 'Review').click();
-  await dialog.getByRole('button', { name: 'Produce' }).click();
-  await expect(dialog.getByRole('alert')).toContainText('failed to produce the record');
-  await button(page, 'Back').click();
+  await expect(dialog.getByRole('alert')).toContainText(/compacted.*key|key.*compacted/);
   await field(page, 'Key').fill('old');
   await confirmChange(page, 'Produce');
   await expect(rows(page).first()).toContainText('Tombstone');

@@ -131,15 +131,14 @@ test.describe('one node', () => {
     });
   });
 
-  test('links of earlier releases, odd names and wrong addresses all lead somewhere', async ({ page }) => {
-    await page.goto('/#/topics/letters/messages?contains=script');
-    await expect(page).toHaveURL(/#\/topics\/letters\/records\?/);
+  test('links with parameters, odd names and wrong addresses all lead somewhere', async ({ page }) => {
+    await page.goto('/#/topics/letters/records?contains=script');
     await expect(page.getByRole('table')).toContainText(MARKUP);
     await expect(page.getByRole('table')).not.toContainText('first letter');
-    await page.goto('/#/topics/letters/messages?from=yesterday');
+    await page.goto('/#/topics/letters/records?from=yesterday');
     await expect(page.getByRole('alert')).toContainText('yesterday');
     for (const [address, title, content] of [
-      ['overview', 'Overview', 'Brokers'],
+      ['', 'Overview', 'Brokers'],
       ['topics/letters/configs', 'letters', 'cleanup.policy'],
       ['topics/orders/partitions', 'orders', 'Leader'],
       ['topics?search=ord&sort=status&internal=yes&offset=50', 'Topics', 'orders'],

@@ -101,9 +101,17 @@ function OfRacks({ tolerance }: { tolerance: Schema<'FaultTolerance'> }) {
   );
 }
 
-function OfQuorum({ spare, figures }: { spare?: number | null; figures: Schema<'ClusterFigures'> }) {
-  const { leader, voters, voters_up } = figures;
-  if (leader == null) {
+function OfQuorum({
+  spare,
+  figures,
+  mayHaveQuorum,
+}: {
+  spare?: number | null;
+  figures: Schema<'ClusterFigures'>;
+  mayHaveQuorum: boolean;
+}) {
+  const { voters, voters_up } = figures;
+  if (!mayHaveQuorum) {
     return (
       <Verdict tone="bad" title={t.noMajority}>
         <p>{t.noFailover}</p>
@@ -119,14 +127,15 @@ function OfQuorum({ spare, figures }: { spare?: number | null; figures: Schema<'
 }
 
 export function Tolerance({
-  diagnosis: { tolerance, figures, is_controller_only },
+  diagnosis: { tolerance, figures, is_controller_only, unchecked },
 }: {
   diagnosis: Schema<'Diagnosis'>;
 }) {
   if (!tolerance || !figures) return null;
   const isSingleNode = figures.brokers === 1 && figures.voters === 1 && tolerance.nodes.length === 1;
+  const mayHaveQuorum = figures.leader != null || unchecked.some((it) => it.kind === 'quorum');
   // Without a quorum no leader is elected, so no partition survives the failure of its leader.
-  const hasFailover = figures.leader != null && !is_controller_only;
+  const hasFailover = mayHaveQuorum && !is_controller_only;
   return (
     <Card title={t.tolerance} description={t.toleranceNote}>
       <ul class="overview-verdicts" aria-label={t.tolerance}>
@@ -137,7 +146,7 @@ export function Tolerance({
         ) : (
           <>
             {hasFailover && <OfNodes tolerance={tolerance} />}
-            <OfQuorum spare={tolerance.spare_voters} figures={figures} />
+            <OfQuorum spare={tolerance.spare_voters} figures={figures} mayHaveQuorum={mayHaveQuorum} />
             {hasFailover && <OfRacks tolerance={tolerance} />}
           </>
         )}

@@ -50,7 +50,7 @@ fn check_listener(known: &[ConfigEntry], key: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(ApiError::bad_request(format!(
-        "{key} names no listener of the broker: use a name from listeners, in lower case"
+        "{key} names no listener of the broker: write its name in lower case, and add a new one to listener.security.protocol.map first"
     )))
 }
 

@@ -107,12 +107,9 @@ pub(super) async fn delete(
         return Err(operation.denied());
     }
     let partitions = plan(&call, &cluster, &topic, bound, limits.as_ref()).await?;
-    // Retention may have passed a previewed offset since, which deletes nothing more.
-    let previewed = |row: &RecordsDeletedInPartition| {
-        limits.as_ref().and_then(|limits| limits.get(&row.partition).copied())
-    };
-    let offsets: Vec<i64> =
-        partitions.iter().map(|row| previewed(row).unwrap_or(row.new_start_offset)).collect();
+    // Previewed offsets bound the deletion themselves, even if retention has passed them or partitions were added since.
+    let offsets = limits
+        .unwrap_or_else(|| partitions.iter().map(|row| (row.partition, row.new_start_offset)).collect());
     let call = call.pinned((topic.topic_id, offsets))?;
     let entries: Vec<_> = partitions
         .iter()
