@@ -178,7 +178,8 @@ fn corrupt(site: &Site, server: &mut Server) -> Result<()> {
     let started = Instant::now();
     loop {
         let mut doctor = System::Ottla.program("doctor")?;
-        let output = process::checked(doctor.args(["-b", &site.bootstrap()]), LIMIT)?;
+        // Its exit status becomes 1 once the repair has found no other replica.
+        let output = process::capture(doctor.args(["-b", &site.bootstrap()]), LIMIT)?.stdout;
         if output.contains("broker 1: damaged-0 is not compacted") {
             break;
         }
