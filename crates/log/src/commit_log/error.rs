@@ -22,6 +22,20 @@ pub enum CommitLogError {
         /// A description of the unexpected contents.
         what: String,
     },
+    /// Records that were flushed are gone, because a segment was deleted or cut. Their offsets would be used again.
+    #[error(
+        "the log in {} ends at offset {end}, but was flushed up to {flushed}; restore its segments, or delete \
+         recovery-point-offset-checkpoint to go on without those records",
+        path.display()
+    )]
+    RecordsMissing {
+        /// The directory.
+        path: PathBuf,
+        /// The end offset of the remaining records.
+        end: i64,
+        /// The offset up to which records were durable.
+        flushed: i64,
+    },
     /// The configured compression codec is not compiled in.
     #[error("this program was built without {codec}; turn on the feature of that name of ottla-log")]
     CodecDisabled {

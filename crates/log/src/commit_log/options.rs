@@ -86,7 +86,7 @@ impl CommitLogOptions {
     ///
     /// # Errors
     /// Fails if the directory is locked, if it contains other files and no log, if the codec is not compiled
-    /// in, on an I/O error, and on corruption that recovery cannot repair.
+    /// in, on an I/O error, on corruption that recovery cannot repair, and if flushed records are missing.
     pub fn open(&self, path: impl AsRef<Path>) -> Result<CommitLog, CommitLogError> {
         if !self.compression.is_built_in() {
             return Err(CommitLogError::CodecDisabled { codec: self.compression });
@@ -116,6 +116,10 @@ impl CommitLogOptions {
                 (Log::create(&dir, &PartitionDir::current(NAME, 0), None, &options)?, LoadReport::default())
             }
         };
+        if log.log_end() < options.recovery_point {
+            let (end, flushed) = (log.log_end(), options.recovery_point);
+            return Err(CommitLogError::RecordsMissing { path: dir.path().to_owned(), end, flushed });
+        }
         // From here until `close`, a crash must trigger recovery on the next open.
         dir.remove_clean_shutdown_marker()?;
         let partition = partition.unwrap_or_else(|| PartitionDir::current(NAME, 0));

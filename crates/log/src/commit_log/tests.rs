@@ -21,6 +21,21 @@ fn values(log: &CommitLog, from: Offset) -> Vec<String> {
 }
 
 #[test]
+fn missing_records_are_an_error_until_their_loss_is_accepted() {
+    let dir = tempdir().unwrap();
+    let log = CommitLog::open(dir.path()).unwrap();
+    log.append("flushed").unwrap();
+    log.close().unwrap();
+    std::fs::write(dir.path().join("log-0/00000000000000000000.log"), "").unwrap();
+    for _ in 0..2 {
+        let error = CommitLog::open(dir.path()).unwrap_err();
+        assert!(matches!(error, CommitLogError::RecordsMissing { end: 0, flushed: 1, .. }), "{error}");
+    }
+    std::fs::remove_file(dir.path().join("recovery-point-offset-checkpoint")).unwrap();
+    assert_eq!(CommitLog::open(dir.path()).unwrap().end().unwrap(), 0);
+}
+
+#[test]
 fn records_round_trip_in_every_codec() {
     for codec in Compression::ALL {
         let temp_dir = tempdir().unwrap();
