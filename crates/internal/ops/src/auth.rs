@@ -220,6 +220,10 @@ impl Sessions {
         }
         if let Some(authorization) = text(&head.headers, AUTHORIZATION.as_str()) {
             self.check_encryption(from)?;
+            // Also for known credentials: otherwise the status would tell at once whether a guess is right.
+            if let Some(wait) = self.throttle.lock().await.wait(from.address, self.start.elapsed()) {
+                return Err(AuthError::RateLimited(wait));
+            }
             let key = Key::Password(authorization.to_owned());
             // The user is kept across the checks of the credentials, because the history of the lag belongs to it.
             if let Some(caller) = self.known(&key).await {
