@@ -53,6 +53,11 @@ impl Properties {
             let line = text[..at].matches('\n').count() + 1;
             return Err(refused(u32::try_from(line).unwrap_or(u32::MAX), MIXED_ENCODING));
         }
+        // A shell's >> appends single bytes. Read as UTF-16 they make one line of noise, whose settings would be lost.
+        if bytes.starts_with(b"\xff\xfe") && bytes.ends_with(b"\n") {
+            let line = u32::try_from(text.lines().count()).unwrap_or(u32::MAX);
+            return Err(refused(line, text::MALFORMED_UTF16));
+        }
         let mut entries = Vec::new();
         let mut lines = LogicalLines { rest: &text, line: 0, crlf: false, broken: Vec::new() };
         while let Some((line, logical)) = lines.next() {
@@ -366,6 +371,11 @@ mod tests {
         assert_eq!(one("k=토픽명"), kv("k", "토픽명"));
         assert_eq!(Properties::parse("t", b"k=caf\xe9").unwrap().get("k"), Some("café"));
         assert_eq!(Properties::parse("t", b"\xef\xbb\xbfk=v").unwrap().get("k"), Some("v"));
+    }
+
+    #[test]
+    fn lines_that_a_shell_appended_to_utf16_are_named() {
+        assert_eq!(Properties::parse("t", b"\xff\xfea\0=\x001\0\n\0b=2\n").unwrap_err().line, 2);
     }
 
     #[test]
