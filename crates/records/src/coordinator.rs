@@ -13,9 +13,9 @@ pub enum LogItem<'a> {
     Record {
         /// The record's offset.
         offset: Offset,
-        /// As [`Record::key`].
+        /// Record type and key message.
         key: &'a [u8],
-        /// As [`Record::value`].
+        /// Value version and value message; `None` is a tombstone.
         value: Option<&'a [u8]>,
     },
     /// A marker that ends the transaction of the batch's producer.

@@ -1,6 +1,6 @@
 //! Per-API authorization (the ACL checks in Kafka's `KafkaApis` and `ControllerApis`).
 //!
-//! [`check`] matches exhaustively on the API key, so a new API does not compile until it has a rule. Anything
+//! [`authorize`] matches exhaustively on the API key, so a new API does not compile until it has a rule. Anything
 //! not explicitly allowed is denied.
 //!
 //! The checks run around the request handler. Denied resources are removed from the request before the
