@@ -62,7 +62,7 @@ export function useView() {
     from,
     search,
     selection,
-    /** Whether records are passed over, so that filling a page may take many requests. */
+    /** Whether records are skipped, so that filling a page may take many requests. */
     isSearch: !!(selection.search || period),
     isLive,
     isNewestFirst,

@@ -27,7 +27,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Judges the disk of a broker that provides no report, by the default `ottla.disk.*` thresholds.
+    /// Rates the disk usage of a broker that provides no report, by the default `ottla.disk.*` thresholds.
     pub(super) fn problem(&self) -> Option<ProblemDetails> {
         let Disk { broker: node, total, free, .. } = *self;
         if self.failed {

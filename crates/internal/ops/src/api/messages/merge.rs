@@ -65,7 +65,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// Returns whether records may have to be passed over to fill a page.
+    /// Returns whether records may have to be skipped to fill a page.
     pub(super) fn is_search(&self) -> bool {
         self.filter.is_some() || self.period.is_some()
     }
