@@ -150,7 +150,9 @@ pub(super) fn dead_and_controllers() -> Result<()> {
     fails(&mut rig.command(&format!("node remove {active} --yes"))?, &["--allow-fragile-quorum"])?;
     rig.nodes.kill(others[0])?;
     until("the dead voter is seen to lag", LIMIT, || {
-        Ok(rig.run(&format!("node remove {active} --plan --allow-fragile-quorum")).is_err())
+        // Another failure, such as a lost connection, does not show that.
+        let planned = rig.run(&format!("node remove {active} --plan --allow-fragile-quorum"));
+        Ok(planned.is_err_and(|error| format!("{error:#}").contains("no caught-up majority")))
     })?;
     fails(&mut rig.command(&format!("node remove {active} --yes"))?, &["no caught-up majority"])?;
     ensure!(is_voter(&rig, active)?);
