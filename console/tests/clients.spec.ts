@@ -5,7 +5,7 @@ import { pushGauge } from './support/telemetry';
 const HOSTILE = '<img src=x> "a/b"';
 
 test('shows the clients that push metrics after the suggested subscription', async ({ page, cluster }) => {
-  await page.goto('/#/clients');
+  await page.goto('/#/clients/telemetry');
   await expect(page.getByText('No client pushes metrics')).toBeVisible();
   await expectAccessible(page);
   await screenshot(page, 'clients-empty');
@@ -35,4 +35,18 @@ test('shows the clients that push metrics after the suggested subscription', asy
   await page.goto('/#/clients/unknown');
   await expect(page.getByRole('alert')).toContainText('no client unknown pushes metrics');
   for (const connection of connections) connection.destroy();
+});
+
+test('ranks the clients by their traffic', async ({ page, cluster }) => {
+  await cluster.createTopic('flooded');
+  await cluster.produce('flooded', Array(2000).fill('x'.repeat(1000)));
+  await page.goto('/#/clients');
+  const rows = page.getByRole('table', { name: 'Traffic' }).locator('tbody tr');
+  await expect(rows.first()).toContainText(/flooded\d.* [kK]i?B\/s/);
+  await expectAccessible(page);
+  await expectNoOverflow(page);
+  await screenshot(page, 'traffic');
+  await page.getByText('User', { exact: true }).first().click();
+  await expect(rows).toHaveCount(1);
+  await expect(page.getByRole('columnheader', { name: 'Client ID' })).toHaveCount(0);
 });

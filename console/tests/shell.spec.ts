@@ -2,7 +2,7 @@
 import type { Page } from '@playwright/test';
 import { confirmChange, expect, expectAccessible, expectNoOverflow, reviewChange, screenshot, test } from './support';
 
-const SECTIONS = ['Overview', 'Topics', 'Groups', 'Schemas', 'Nodes', 'Clients', 'Security'];
+const SECTIONS = ['Overview', 'Topics', 'Groups', 'Schemas', 'Nodes', 'Clients', 'Security', 'Audit'];
 const MARKUP = '<script>alert(1)</script>';
 const LONG_NAME = `long-${'x'.repeat(200)}`;
 

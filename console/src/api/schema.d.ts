@@ -2705,6 +2705,54 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/usage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** bytes, requests and errors by user, client ID or topic, the busiest first */
+        get: {
+            parameters: {
+                query?: {
+                    /** @description What each row of a ranking stands for: a user, a user's client ID, or a client ID in one topic. */
+                    by?: "user" | "client" | "topic" | null;
+                };
+                header?: never;
+                path?: never;
+                cookie?: never;
+            };
+            requestBody?: never;
+            responses: {
+                /** @description Success. */
+                200: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["ClusterUsage"];
+                    };
+                };
+                /** @description Failure. */
+                default: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["ErrorBody"];
+                    };
+                };
+            };
+        };
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/security": {
         parameters: {
             query?: never;
@@ -3324,6 +3372,66 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/audit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** administrative changes, failed logins and denied requests, the last first */
+        get: {
+            parameters: {
+                query?: {
+                    /** @description The user's whole name. */
+                    user?: string | null;
+                    /** @description Text that the resource's name must contain. */
+                    resource?: string | null;
+                    /** @description Text that the operation must contain, ignoring case. */
+                    operation?: string | null;
+                    /** @description How a request ended. With `unknown`, it timed out or had no response, and may have taken effect. */
+                    outcome?: "success" | "failure" | "denied" | "unknown" | null;
+                    since_ms?: number | null;
+                    until_ms?: number | null;
+                    /** @description `next` of the previous page. */
+                    before?: number | null;
+                    /** @description The most events: 100 by default, and up to 1,000. */
+                    limit?: number | null;
+                };
+                header?: never;
+                path?: never;
+                cookie?: never;
+            };
+            requestBody?: never;
+            responses: {
+                /** @description Success. */
+                200: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["AuditPage"];
+                    };
+                };
+                /** @description Failure. */
+                default: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["ErrorBody"];
+                    };
+                };
+            };
+        };
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
 }
 export type webhooks = Record<string, never>;
 export interface components {
@@ -3426,6 +3534,58 @@ export interface components {
             /** @description The other running brokers. */
             lagging_brokers: number[];
         };
+        /** @description An event of the audit log. */
+        AuditEvent: {
+            /** @description The event's `metadata.uid`. */
+            id: string;
+            /** Format: int64 */
+            time_ms: number;
+            /** @description Empty if a failed authentication named no existing user. */
+            user: string;
+            address: string;
+            /** @description The client ID or the user agent. */
+            client: string;
+            /** @description `kafka`, `console` or `schema-registry`. */
+            service: string;
+            operation: string;
+            resource_type: string;
+            resource: string;
+            outcome: components["schemas"]["AuditOutcome"];
+            /** @description The reason for the outcome. */
+            detail: string;
+            /**
+             * Format: uint64
+             * @description The number of occurrences that the event stands for.
+             */
+            count: number;
+            /** @description The values that were replaced, as JSON. */
+            before: string | null;
+            /** @description The values that were set, as JSON. */
+            after: string | null;
+            /** @description The stored OCSF document. */
+            ocsf: string;
+        };
+        /**
+         * @description How a request ended. With `unknown`, it timed out or had no response, and may have taken effect.
+         * @enum {string}
+         */
+        AuditOutcome: "success" | "failure" | "denied" | "unknown";
+        /** @description The events that a search has found, the last stored one first. */
+        AuditPage: {
+            events: components["schemas"]["AuditEvent"][];
+            /**
+             * Format: int64
+             * @description The `before` that continues the search. Null if it has reached the start.
+             */
+            next: number | null;
+            /** @description False until the first event, and in a cluster that records none. */
+            has_topic: boolean;
+            /**
+             * Format: uint64
+             * @description The number of records that were no events.
+             */
+            unreadable: number;
+        };
         /** @description A backup of this cluster, as its process last reported it. */
         BackupRow: {
             name: string;
@@ -3434,7 +3594,7 @@ export interface components {
              * @description The age of the last restore point. Null before the first.
              */
             point_age_ms: number | null;
-            /** @description Whether there has been no restore point for five minutes. */
+            /** @description Whether there has been no restore point for five minutes, or a scheduled run is missing. */
             is_overdue: boolean;
             /**
              * Format: uint64
@@ -3829,6 +3989,12 @@ export interface components {
         ClusterProblem: {
             severity: components["schemas"]["ProblemSeverity"];
             details: components["schemas"]["ProblemDetails"];
+        };
+        /** @description The traffic of the active clients on all brokers. */
+        ClusterUsage: {
+            rows: components["schemas"]["Load"][];
+            /** @description The brokers whose traffic is left out. */
+            missing: components["schemas"]["MissingNode"][];
         };
         /**
          * @description The cluster's health. On a controller-only node, which has no partition data, the fields that need it are
@@ -4316,6 +4482,22 @@ export interface components {
             seconds: number;
             /** Format: uint */
             members: number | null;
+        };
+        /** @description A row of a ranking. */
+        Load: {
+            user: string;
+            /** @description Null in a ranking of users. */
+            client_id: string | null;
+            /** @description The three busiest. */
+            topics: string[];
+            /** Format: double */
+            bytes_in_per_second: number;
+            /** Format: double */
+            bytes_out_per_second: number;
+            /** Format: double */
+            requests_per_second: number;
+            /** Format: double */
+            errors_per_second: number;
         };
         LogDirReplica: {
             topic: string;

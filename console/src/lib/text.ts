@@ -74,3 +74,7 @@ export const common = defineText(
     yes: '예',
   },
 );
+
+/** The options of a choice, from the label of each value. */
+export const optionsOf = <T extends string>(labels: Record<T, string>) =>
+  (Object.keys(labels) as T[]).map((value) => ({ value, label: labels[value] }));

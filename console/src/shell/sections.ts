@@ -1,5 +1,6 @@
 // The console's sections, in the order of the navigation.
-import { Braces, Layers, LayoutDashboard, Plug, Server, Shield, Users } from 'lucide';
+import { Braces, Layers, LayoutDashboard, Plug, ScrollText, Server, Shield, Users } from 'lucide';
+import { routes as audit } from '../pages/audit';
 import { routes as clients } from '../pages/clients';
 import { routes as groups } from '../pages/groups';
 import { routes as nodes } from '../pages/nodes';
@@ -18,6 +19,7 @@ export const SECTIONS = [
   { label: t.sections.nodes, to: ['nodes'], icon: Server, key: 'n', routes: nodes },
   { label: t.sections.clients, to: ['clients'], icon: Plug, key: 'c', routes: clients },
   { label: t.sections.security, to: ['security'], icon: Shield, key: 'a', routes: security },
+  { label: t.sections.audit, to: ['audit'], icon: ScrollText, key: 'l', routes: audit },
 ];
 
 export const ROUTES = SECTIONS.flatMap((section) => section.routes);

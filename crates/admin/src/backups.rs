@@ -62,6 +62,11 @@ impl Admin {
             let ids = listing.groups.into_iter().map(|group| group.group_id);
             groups.extend(ids.filter(|id| id.starts_with(GROUP_PREFIX)));
         }
+        self.describe_backups_in(groups.into_iter().collect()).await
+    }
+
+    /// Like [`Admin::describe_backups`], for a caller that has listed the groups with [`GROUP_PREFIX`].
+    pub async fn describe_backups_in(&self, groups: Vec<String>) -> Result<Vec<BackupStatus>> {
         let mut backups = Vec::new();
         for id in groups {
             let group = OffsetFetchRequestGroup {

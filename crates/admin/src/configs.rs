@@ -131,6 +131,25 @@ impl Admin {
         Ok(())
     }
 
+    /// Like [`Admin::alter_configs`] for topics, with a result for each.
+    pub async fn alter_topic_configs(
+        &self,
+        changes: Vec<ConfigChange>,
+        validate_only: bool,
+    ) -> Result<Results<String>> {
+        let resource = |ConfigChange { kind, name, configs }| AlterConfigsResource {
+            resource_type: kind.wire(),
+            resource_name: name,
+            configs,
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: changes.into_iter().map(resource).collect(),
+            validate_only,
+        };
+        let results = self.cluster.controller(&request).await?.responses.into_iter();
+        Ok(results.map(|it| (it.resource_name, check(it.error_code, it.error_message))).collect())
+    }
+
     /// Lists the resources of a type that can have a configuration (KIP-1142).
     pub async fn list_config_resources(&self, kind: ConfigResourceType) -> Result<Vec<String>> {
         let response =

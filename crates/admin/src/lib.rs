@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub mod access;
 pub mod acl;
+pub mod audit;
 pub mod backups;
 pub mod capture;
 mod configs;

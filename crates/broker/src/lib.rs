@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
 mod alarms;
+mod audit;
+mod audit_writer;
 mod balancer;
 mod config;
 mod controller;

@@ -222,6 +222,7 @@ impl Node {
             return;
         }
         lifecycle.pause().end();
+        services.audit.flush();
         lifecycle.enter(Phase::Leaving);
         services.mirrors.stop();
         controller.leave_cluster();
@@ -235,6 +236,7 @@ impl Node {
         // Before the connections close: a resigning quorum leader learns of its successor through them.
         controller.stop();
         self.end_threads();
+        services.audit.close();
         self.end_services();
         // Last, because the metadata log is in one of these directories.
         housekeeping::close_all(&services.replicas, lifecycle.broker_epoch());
@@ -429,6 +431,12 @@ impl Node {
     /// authorize them by the node's own address.
     pub fn restricts_host(&self, user: Option<&str>, address: std::net::IpAddr) -> bool {
         self.services.restricts_host(user, address)
+    }
+
+    /// Adds an event of the node's console to the audit log.
+    #[doc(hidden)]
+    pub fn record_audit_event(&self, event: ottla_audit::Event) {
+        self.services.audit.record(event);
     }
 
     /// Returns the authorizer's configuration, or `None` if `authorizer.class.name` is not set.

@@ -11,6 +11,7 @@ use ottla_quota::ClientQuotas;
 use ottla_quota::connections::ConnectionQuotas;
 use parking_lot::Mutex;
 
+use crate::audit::AuditLog;
 use crate::config::dynamic::DynamicConfig;
 use crate::config::stores;
 use crate::controller::producer_ids::ProducerIdManager;
@@ -71,6 +72,7 @@ pub(crate) struct Services {
     pub(crate) telemetry: Arc<ClientTelemetry>,
     /// The rate limit on log lines that clients can trigger.
     pub(crate) lines: Arc<LineBudget>,
+    pub(crate) audit: Arc<AuditLog>,
     pub(crate) network: NetworkMetrics,
     /// The state that scrapes keep between them.
     pub(crate) windows: Windows,

@@ -31,7 +31,7 @@ usage: ottla COMMAND [ARGUMENTS]
 
   dev [--nodes N] [--controllers M] [--port N] [--data-dir DIR] [--ephemeral] [--ready-file FILE]
       [--secure] [--tiered] [--schema-registry-port N] [--ready json] [--until-eof]
-      [--override property=value]*
+      [--apply FILE]* [--override property=value]*
                                                     run a local development cluster in ./ottla-data
   status, health [-b HOST:PORT,...] [-o json]       show cluster status; report health as an exit status
   doctor [-b ...] | doctor --before-move [FILE]     diagnose a cluster; check Apache Kafka before a migration
@@ -39,6 +39,9 @@ usage: ottla COMMAND [ARGUMENTS]
   topic list | describe | create | delete | grow | set | set-rf
   group list | describe | members | reset | delete
   schema list | get | register | check | diff | delete
+  apply -f FILE [--check] [--prune], export         keep topics, users, ACLs, quotas and schemas in YAML files
+  top [--by user | client | topic]                  show the clients that load the cluster most
+  audit [--user NAME] [--resource TEXT]             search the log of changes, failed logins and denied requests
   rebalance --plan | --execute                      balance replicas and leaders across the brokers
   node check | drain | undrain | remove             check one node; move its replicas away; remove it from the cluster
   quorum recover --config FILE [--from DIR]*        rebuild a quorum that has lost most of its controllers
@@ -52,6 +55,7 @@ usage: ottla COMMAND [ARGUMENTS]
   mirror unfence                                    make the source writable again after a promotion
   produce, consume -t TOPIC                         produce from stdin, consume to stdout (kcat's options)
   config init | check | explain | migrate           create, validate, explain and migrate configuration files
+  config init --secure | format | add-node | renew  set up a cluster with TLS, users and ACLs; extend it; renew its certificates
   completion bash | zsh | fish, man [NAME]          print shell completions and manual pages
   kafka-storage random-uuid | format | info ...     the same as bin/kafka-storage.sh
   kafka-server-start [-daemon] FILE [--override property=value]*

@@ -293,6 +293,12 @@ impl LocalNode for NodeAdapter {
         self.node().is_some_and(|node| node.restricts_host(user, address))
     }
 
+    fn record_audit_event(&self, event: ottla_audit::Event) {
+        if let Some(node) = self.node() {
+            node.record_audit_event(event);
+        }
+    }
+
     fn tls(&self) -> Option<Arc<ServerConfig>> {
         self.node()?.console_tls_config()
     }

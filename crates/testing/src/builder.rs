@@ -4,8 +4,8 @@ use crate::{Cluster, Error};
 
 /// A builder for a [`Cluster`].
 ///
-/// The default is one node with `ottla.disk.sync=false` and `num.network.threads=1`. Internal and
-/// auto-created topics get up to three replicas, and `group.initial.rebalance.delay.ms` is 0.
+/// The default is one node with `ottla.disk.sync=false`, `ottla.audit.enable=false` and `num.network.threads=1`.
+/// Internal and auto-created topics get up to three replicas, and `group.initial.rebalance.delay.ms` is 0.
 /// [`Builder::property`] overrides any of these.
 #[derive(Debug, Clone)]
 pub struct Builder {
@@ -19,6 +19,8 @@ impl Default for Builder {
         Builder { nodes: 1, properties: Vec::new(), has_schema_registry: false }
             // Test data does not need to survive a power loss.
             .property("ottla.disk.sync", false)
+            // A test that lists the topics must find only its own.
+            .property("ottla.audit.enable", false)
             // A test has few clients and often runs in parallel with others, so one network thread is enough.
             .property("num.network.threads", 1)
     }

@@ -182,6 +182,18 @@ console:
 schemaRegistry:
   enabled: false
 
+# Topics, users, ACLs, quotas and schemas for ottla apply, which a Job runs after each install and upgrade; see
+# docs/guides/platform.md.
+apply:
+  # File names and their contents. Those that end with .yaml or .yml are applied, and can refer to the others.
+  files: {}
+  # A Secret whose keys become the Job's environment variables, for the users' passwords.
+  secretName: ""
+  # Delete what the files manage but do not list, including topics with their records.
+  prune: false
+  # Permit a lower retention or replication factor.
+  allowLowering: false
+
 # Resources for the Prometheus Operator.
 monitoring:
   podMonitor: false

@@ -36,6 +36,7 @@ const FILES: &[&str] = &[
 
 /// Sans-I/O crates: the caller provides time, threads, sockets and randomness.
 const PURE: &[&str] = &[
+    "audit",
     "protocol",
     "raft",
     "replication",

@@ -75,6 +75,7 @@ const RULES: &[CrateRule] = &[
             "ottla-status",
         ]),
     ),
+    rule("ottla-audit", 2, Some(&["ottla-config", "ottla-metadata", "ottla-protocol"])),
     rule("ottla-quota", 2, Some(&["ottla-config", "ottla-metadata", "ottla-status"])),
     rule("ottla-quorum", 2, Some(&["ottla-raft", "ottla-log", "ottla-records"])),
     rule(
@@ -171,6 +172,7 @@ const RULES: &[CrateRule] = &[
         5,
         Some(&[
             "ottla-admin",
+            "ottla-audit",
             "ottla-client",
             "ottla-config",
             "ottla-http",

@@ -24,7 +24,8 @@ const BROKER: &[Module] = &[
     ("start_error", &[]),
     ("lifecycle", &[]),
     ("alarms", &[]),
-    ("security", &["alarms", "lifecycle", "start_error"]),
+    ("audit", &["lifecycle"]),
+    ("security", &["alarms", "audit", "lifecycle", "start_error"]),
     ("config", &["alarms", "security", "start_error"]),
     ("metadata", &[]),
     ("storage", &["alarms", "config", "lifecycle", "start_error"]),
@@ -55,6 +56,7 @@ const BROKER: &[Module] = &[
         "registry",
         &[
             "alarms",
+            "audit",
             "config",
             "controller",
             "coordinator",
@@ -71,6 +73,7 @@ const BROKER: &[Module] = &[
     ("fetch", &["coordinator", "partition", "reply", "storage"]),
     ("share", &["config", "coordinator", "lifecycle", "metadata", "partition", "reply", "storage"]),
     ("services", PARTS),
+    ("audit_writer", &["audit", "services"]),
     (
         "observe",
         &[
@@ -105,6 +108,7 @@ const BROKER: &[Module] = &[
     (
         "handle",
         &[
+            "audit",
             "config",
             "controller",
             "coordinator",
@@ -146,6 +150,7 @@ const BROKER: &[Module] = &[
 
 const PARTS: &[&str] = &[
     "alarms",
+    "audit",
     "config",
     "controller",
     "coordinator",
@@ -166,6 +171,8 @@ const PARTS: &[&str] = &[
 ];
 
 const ALL_BUT_NODE: &[&str] = &[
+    "audit",
+    "audit_writer",
     "balancer",
     "config",
     "controller",

@@ -1,17 +1,33 @@
-// Client telemetry: the clients that push metrics to this node, and the metrics of one of them.
+// Clients: their traffic, the ones that push metrics to this node, and the metrics of one of them.
 import { Plug } from 'lucide';
 import { type Schema, useQuery } from '../../api';
 import { common, formatAgo, formatCount, type Route, useList } from '../../lib';
-import { Badge, Code, Empty, FilterBox, Link, Loaded, Page, Stat, Stats, Table, Toolbar } from '../../ui';
+import { Badge, Code, Empty, FilterBox, Link, Loaded, Page, Stat, Stats, Table, Tabs, Toolbar } from '../../ui';
 import { t } from './text';
+import { Traffic } from './traffic';
 
 export const routes: Route[] = [
-  { path: '/clients', render: () => <ClientList /> },
+  { path: '/clients', render: () => <Clients tab="traffic" /> },
+  { path: '/clients/telemetry', render: () => <Clients tab="telemetry" /> },
   { path: '/clients/:client', render: ({ client = '' }) => <ClientPage id={client} /> },
 ];
 
 const SUBSCRIBE =
   'kafka-client-metrics.sh --bootstrap-server HOST:PORT --alter --name producers --metrics org.apache.kafka.producer. --interval 10000';
+
+const TABS = [
+  { id: 'traffic', label: t.tabs.traffic, to: ['clients'] },
+  { id: 'telemetry', label: t.tabs.telemetry, to: ['clients', 'telemetry'] },
+];
+
+function Clients({ tab }: { tab: keyof typeof t.tabs }) {
+  return (
+    <Page title={t.clients} description={t.descriptions[tab]}>
+      <Tabs label={t.clients} current={tab} tabs={TABS} />
+      {tab === 'traffic' ? <Traffic /> : <ClientList />}
+    </Page>
+  );
+}
 
 function ClientList() {
   const list = useList();
@@ -24,7 +40,7 @@ function ClientList() {
     </Empty>
   );
   return (
-    <Page title={t.clients} description={t.description}>
+    <>
       <Toolbar>
         <FilterBox label={t.filter} value={search} onChange={list.setSearch} />
       </Toolbar>
@@ -51,7 +67,7 @@ function ClientList() {
           />
         )}
       </Loaded>
-    </Page>
+    </>
   );
 }
 
@@ -74,7 +90,7 @@ function ClientPage({ id }: { id: string }) {
   return (
     <Page
       title={query.data?.client.name || id}
-      parents={[{ label: t.clients, to: ['clients'] }]}
+      parents={[{ label: t.clients, to: ['clients', 'telemetry'] }]}
       description={`${t.instance}: ${id}`}
     >
       <Loaded query={query}>

@@ -4,7 +4,21 @@ import { defineText } from '../../lib';
 export const t = defineText(
   {
     clients: 'Clients',
-    description: 'Clients that push their own metrics to this node (KIP-714). Each client pushes to one broker.',
+    tabs: { traffic: 'Traffic', telemetry: 'Telemetry' },
+    descriptions: {
+      traffic: 'The active clients of all brokers, the busiest first. Rates are averages of the last 10 to 20 seconds.',
+      telemetry: 'Clients that push their own metrics to this node (KIP-714). Each client pushes to one broker.',
+    },
+    filterTraffic: 'Filter by user, client ID or topic',
+    groupBy: 'Group by',
+    groupings: { user: 'User', client: 'Client ID', topic: 'Topic' },
+    busiestTopics: 'Busiest topics',
+    bytesIn: 'Bytes in',
+    bytesOut: 'Bytes out',
+    requests: 'Requests',
+    errors: 'Errors',
+    missingBroker: (id: number) => `The traffic of broker ${id} is not included`,
+    noTraffic: (isIncomplete: boolean): string => (isIncomplete ? 'No known traffic' : 'No active clients'),
     filter: 'Filter by client ID',
     client: 'Client ID',
     instance: 'Instance ID',
@@ -24,8 +38,22 @@ export const t = defineText(
   },
   {
     clients: '클라이언트',
-    description:
-      '이 노드로 자체 메트릭을 푸시하는 클라이언트입니다(KIP-714). 각 클라이언트는 브로커 하나에만 푸시합니다.',
+    tabs: { traffic: '트래픽', telemetry: '텔레메트리' },
+    descriptions: {
+      traffic: '모든 브로커의 활성 클라이언트를 부하가 큰 순서로 보여 줍니다. 값은 최근 10~20초의 평균입니다.',
+      telemetry:
+        '이 노드로 자체 메트릭을 푸시하는 클라이언트입니다(KIP-714). 각 클라이언트는 브로커 하나에만 푸시합니다.',
+    },
+    filterTraffic: '사용자, 클라이언트 ID, 토픽으로 필터',
+    groupBy: '묶는 기준',
+    groupings: { user: '사용자', client: '클라이언트 ID', topic: '토픽' },
+    busiestTopics: '주요 토픽',
+    bytesIn: '수신 바이트',
+    bytesOut: '송신 바이트',
+    requests: '요청',
+    errors: '오류',
+    missingBroker: (id) => `${id}번 브로커의 트래픽은 포함되지 않았습니다`,
+    noTraffic: (isIncomplete) => (isIncomplete ? '확인된 트래픽이 없습니다' : '활성 클라이언트가 없습니다'),
     filter: '클라이언트 ID로 필터',
     client: '클라이언트 ID',
     instance: '인스턴스 ID',

@@ -2,6 +2,7 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { change, type PostResponse } from '../../api';
+import { optionsOf } from '../../lib';
 import { ChangeDialog, Checkbox, FormRow, Notice, Segmented, Select, TextField } from '../../ui';
 import { AclTable, ResourceName } from './acl-table';
 import {
@@ -9,7 +10,6 @@ import {
   CLUSTER,
   OPERATIONS,
   type Operation,
-  optionsOf,
   type Resource,
   type ResourceType,
   ROLES,

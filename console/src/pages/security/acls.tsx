@@ -2,11 +2,11 @@
 import { Plus, Shield, X } from 'lucide';
 import { useState } from 'preact/hooks';
 import { useQuery } from '../../api';
-import { common, useList, useParam } from '../../lib';
+import { common, optionsOf, useList, useParam } from '../../lib';
 import { Button, ChangeButton, Empty, FilterBox, Loaded, Select, Toolbar } from '../../ui';
 import { AddAclsForm, DeleteAcl } from './acl-dialogs';
 import { AclTable, needsAlter } from './acl-table';
-import { type Acl, namedOptions, OPERATIONS, type Operation, optionsOf, type ResourceType, type Status } from './model';
+import { type Acl, namedOptions, OPERATIONS, type Operation, type ResourceType, type Status } from './model';
 import { t } from './text';
 
 const ALL_OPERATIONS: Operation[] = ['ALL', ...new Set(Object.values(OPERATIONS).flat())];

@@ -2,7 +2,7 @@
 import { Plus } from 'lucide';
 import { useState } from 'preact/hooks';
 import { refreshAll, type Schema, useQuery } from '../../api';
-import { setParams, useLocation } from '../../lib';
+import { optionsOf, setParams, useLocation } from '../../lib';
 import { Button, Card, ChangeButton, Loaded, Notice, Select, TextField } from '../../ui';
 import { AddAcls, DeleteAcl } from './acl-dialogs';
 import { AclTable, needsAlter } from './acl-table';
@@ -12,7 +12,6 @@ import {
   namedOptions,
   OPERATIONS,
   type Operation,
-  optionsOf,
   type ResourceType,
   type Status,
   toPrincipal,

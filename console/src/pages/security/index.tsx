@@ -1,11 +1,11 @@
 // Security: ACLs, the access check, SCRAM users and quotas.
 import { Lock, ShieldOff } from 'lucide';
 import { useQuery } from '../../api';
-import type { Route } from '../../lib';
+import { optionsOf, type Route } from '../../lib';
 import { Badge, Card, Code, Empty, Loaded, Page, Tabs } from '../../ui';
 import { Acls } from './acls';
 import { Check } from './check';
-import { optionsOf, type Status } from './model';
+import type { Status } from './model';
 import { Quotas } from './quotas';
 import { t } from './text';
 import { Users } from './users';

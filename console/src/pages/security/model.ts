@@ -44,8 +44,5 @@ export const aclKey = (acl: Acl) =>
     acl.resource_name,
   ]);
 
-export const optionsOf = <T extends string>(labels: Record<T, string>) =>
-  (Object.keys(labels) as T[]).map((value) => ({ value, label: labels[value] }));
-
 export const namedOptions = <T extends string>(values: readonly T[]) =>
   values.map((value) => ({ value, label: value }));

@@ -2,7 +2,7 @@
 import { Gauge, Pencil, Plus, Trash2 } from 'lucide';
 import { useState } from 'preact/hooks';
 import { change, type PostResponse, type Schema, useQuery } from '../../api';
-import { common, formatByteRate, useList, useParam } from '../../lib';
+import { common, formatByteRate, optionsOf, useList, useParam } from '../../lib';
 import {
   Badge,
   ChangeButton,
@@ -20,7 +20,6 @@ import {
   TextField,
   Toolbar,
 } from '../../ui';
-import { optionsOf } from './model';
 import { t } from './text';
 
 type Quota = Schema<'QuotaRow'>;

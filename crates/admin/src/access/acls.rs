@@ -38,7 +38,7 @@ impl Acl {
         }
     }
 
-    pub(super) fn binding(&self) -> (ResourcePattern, Entry) {
+    pub fn binding(&self) -> (ResourcePattern, Entry) {
         let resource = ResourcePattern {
             resource: self.resource(),
             name: self.resource_name.clone(),

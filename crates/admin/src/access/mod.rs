@@ -46,7 +46,7 @@ impl Admin {
     }
 
     /// Deletes ACLs, the denials last.
-    pub(crate) async fn remove_acls(&self, acls: &BTreeSet<Acl>) -> Result<()> {
+    pub async fn remove_acls(&self, acls: &BTreeSet<Acl>) -> Result<()> {
         let (denials, others): (Vec<&Acl>, Vec<&Acl>) = acls.iter().partition(|acl| acl.is_denial());
         for acls in [others, denials].concat().chunks(ENTRIES_PER_REQUEST) {
             let filters =

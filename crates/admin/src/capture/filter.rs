@@ -8,8 +8,14 @@ use ottla_pattern::JavaPattern;
 use crate::{Error, Result};
 
 /// Topics whose records have a meaning only in their own cluster.
-const NEVER: [&str; 5] =
-    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state", "__remote_log_metadata", "__cluster_metadata"];
+const NEVER: [&str; 6] = [
+    ottla_base::AUDIT_TOPIC,
+    OFFSETS_TOPIC,
+    TRANSACTIONS_TOPIC,
+    "__share_group_state",
+    "__remote_log_metadata",
+    "__cluster_metadata",
+];
 /// The prefixes of the topics that other brokers and their operators keep for themselves. Only a pattern selects them.
 const INTERNAL_PREFIXES: [&str; 8] = [
     "__amazon_msk",

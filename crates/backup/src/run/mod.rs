@@ -56,6 +56,8 @@ pub struct RunOptions {
     pub schemas_topic: String,
     /// Whether to stop at the first new restore point.
     pub once: bool,
+    /// With `once`, the time until the next run, after which the backup is overdue. The default is a day.
+    pub interval: Duration,
     /// Whether to compress the batches that the producers have not compressed.
     pub compress: bool,
     /// The key, for an encrypted backup.
@@ -76,6 +78,7 @@ impl Default for RunOptions {
             exclude: None,
             schemas_topic: schemas::DEFAULT_TOPIC.to_owned(),
             once: false,
+            interval: Duration::from_secs(86_400),
             compress: true,
             key: None,
             allow_unconditional_writes: false,
@@ -121,6 +124,7 @@ pub async fn run(
         () = &mut stop => return Ok(()),
     };
     let verb = if writer.origin == Origin::Run(0) { "beginning" } else { "continuing" };
+    monitor.set_interval(options.once.then_some(options.interval));
     monitor.log(&format!("{verb} the backup of cluster {cluster_id} in {}", objects.location()));
     let mut options = options.clone();
     let schemas_denial = find_schemas(cluster, &mut options.schemas_topic, monitor).await;

@@ -41,6 +41,7 @@ struct Observed {
     /// Whether this process has stored a point.
     has_own_point: bool,
     has_state: bool,
+    interval_ms: Option<i64>,
     lag: i64,
     bytes: u64,
     gaps: u64,
@@ -71,6 +72,7 @@ impl Monitor {
         (status.name, status.reported_ms) = (self.name.clone(), now_ms());
         (status.point_ms, status.gaps) = (observed.point_ms, observed.gaps);
         status.failed_topics = observed.failed_topics;
+        status.interval_ms = observed.interval_ms;
         status.warnings.clone_from(&observed.warnings);
         let is_late =
             status.reported_ms - observed.aged_from_ms.unwrap_or_default().max(self.started_ms) > LATE_MS;
@@ -131,6 +133,10 @@ impl Monitor {
 
     pub(crate) fn log(&self, line: &str) {
         (self.log)(line);
+    }
+
+    pub(crate) fn set_interval(&self, interval: Option<Duration>) {
+        self.observed.lock().interval_ms = interval.map(|it| it.as_millis().try_into().unwrap_or(i64::MAX));
     }
 
     /// Returns a topic of the backup.

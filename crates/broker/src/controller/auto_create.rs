@@ -34,7 +34,9 @@ impl ControllerHost {
             } else if name == ottla_tiering::METADATA_TOPIC {
                 // With a client's default retention, it would lose track of remote segments. Tiered storage creates it.
                 created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
-            } else if name.starts_with(ottla_config::topic::mirror::TOPIC_PREFIX) {
+            } else if name.starts_with(ottla_config::topic::mirror::TOPIC_PREFIX)
+                || name == ottla_base::AUDIT_TOPIC
+            {
                 created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
             } else if let Err(why) = mirror::check_unreserved(&image, &name) {
                 warn!("{why}");

@@ -72,14 +72,14 @@ impl InternalTopics {
         topics
     }
 
-    /// Creates topics for an authorized client. A topic that fails is not retried for `pause`.
+    /// Creates topics for an authorized client, and returns the new ones. A topic that fails is not retried for `pause`.
     pub(crate) async fn make(
         self: Arc<Self>,
         controller: Arc<ControllerHost>,
         client: Client,
         topics: Vec<CreatableTopic>,
         pause: Duration,
-    ) {
+    ) -> Vec<String> {
         let (mut topics, image) =
             (self.without_imports(self.claim(topics), pause), controller.replicas.image());
         topics.retain(|topic| {
@@ -88,12 +88,15 @@ impl InternalTopics {
                 .is_ok()
         });
         if topics.is_empty() {
-            return;
+            return Vec::new();
         }
         let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
         let mut failed: HashMap<String, String> = HashMap::new();
+        let mut created = Vec::new();
         match controller.create_topics_for(&client, topics).await {
             Ok(response) => {
+                created
+                    .extend(response.topics.iter().filter(|it| it.error_code == 0).map(|it| it.name.clone()));
                 // Another broker may have created it first.
                 let is_there = |code| [0, ErrorCode::TopicAlreadyExists.code()].contains(&code);
                 for topic in response.topics.into_iter().filter(|topic| !is_there(topic.error_code)) {
@@ -113,6 +116,7 @@ impl InternalTopics {
             }
             self.settle(&name, outcome, pause);
         }
+        created
     }
 }
 

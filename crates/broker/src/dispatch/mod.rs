@@ -1,12 +1,13 @@
 //! Request dispatch (Kafka's `KafkaApis` and `ControllerApis`): maps API keys to handlers. An API that is not
 //! listed here is neither served nor advertised in ApiVersions.
 
+pub(crate) mod auditing;
 mod authorization;
 pub(crate) mod forwarding;
 mod opa;
 mod retry;
 pub(crate) mod startup;
-pub(crate) mod throttling;
+mod throttling;
 
 use ottla_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,

@@ -32,6 +32,8 @@ pub(crate) struct FetchParams {
     pub(crate) to: ReplyTo,
     pub(crate) listener_name: Arc<str>,
     pub(crate) reader: Reader,
+    /// The meter of a consumer's connection.
+    pub(crate) meter: Option<Arc<ottla_metrics::usage::Meter>>,
     pub(crate) max_wait_ms: u64,
     pub(crate) min_bytes: usize,
     pub(crate) max_bytes: usize,

@@ -1,6 +1,7 @@
 //! Builds Fetch responses. Record data is referenced as file slices, not copied.
 
 use ottla_log::Slice;
+use ottla_metrics::usage::Usage;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_response::{
@@ -68,6 +69,7 @@ impl Response<'_> {
         let found = match result {
             Ok(found) => found,
             Err(error) => {
+                self.count_error(&requested.topic);
                 data.error_code = self.error_for_client(error).code();
                 // As in Apache Kafka: an empty list on error, and null for a read that did not look for
                 // aborted transactions.
@@ -105,6 +107,10 @@ impl Response<'_> {
                 None => &traffic.bytes_out,
             };
             out.add(slice.len() as u64);
+            if let Some(meter) = &self.params.meter {
+                let usage = Usage { bytes_out: slice.len() as u64, requests: 1, ..Usage::default() };
+                meter.add_to_topic(found.partition.topic_id(), usage);
+            }
             // Copies refuse other gaps. A consumer of a compacted topic gets the response that Apache Kafka would send.
             data.has_gaps = slice.has_gaps(requested.fetch.offset)
                 && (self.params.replica().is_some() || !read.is_compacted);
@@ -112,6 +118,16 @@ impl Response<'_> {
             self.slices.push(slice);
         }
         data
+    }
+
+    fn count_error(&self, topic: &TopicRef) {
+        let Some(meter) = &self.params.meter else { return };
+        let topics = &self.replicas.image().topics;
+        let known = match topic {
+            TopicRef::Id(id) => topics.by_id(*id),
+            TopicRef::Name(name) => topics.by_name(name),
+        };
+        known.inspect(|topic| meter.add_to_topic(topic.id, Usage { errors: 1, ..Usage::default() }));
     }
 
     /// Replaces an error that old clients do not know, because they would treat it as fatal.

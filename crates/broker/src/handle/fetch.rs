@@ -140,6 +140,7 @@ fn params(call: &Call<'_>, request: &FetchRequestView<'_>) -> FetchParams {
     FetchParams {
         to: call.reply_to(),
         listener_name: call.context.listener_name.clone(),
+        meter: matches!(reader, Reader::Client { .. }).then(|| call.context.meter.clone()),
         reader,
         max_wait_ms: request.max_wait_ms.max(0) as u64,
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),

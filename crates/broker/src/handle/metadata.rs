@@ -101,11 +101,15 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         found.extend(missing.iter().map(|n| missing_topic(ErrorCode::UnknownTopicOrPartition, n, &options)));
         return call.reply(&build_response(services, &image, &options, found));
     }
-    let (services, to) = (services.clone(), call.reply_to());
+    let (services, to, caller) = (services.clone(), call.reply_to(), call.caller());
     Ok(Outcome::Delayed(Box::pin(async move {
         let created = services.controller().auto_create(missing).await;
         let image = services.metadata.image();
         for (name, error) in created {
+            if error.is_none() && !topic_names::is_internal(&name) {
+                let change = ottla_audit::changes::created_topic(&image, &name);
+                services.audit.record(ottla_audit::Event::new(caller.clone(), "AutoCreateTopics", change));
+            }
             found.push(match (image.topics.by_name(&name), error) {
                 (Some(topic), _) => describe(&image, topic, &options),
                 (None, Some(error)) => missing_topic(error, &name, &options),

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::event_loop;
+use ottla_metrics::usage::Usage;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::produce_request::TopicProduceDataView;
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -205,7 +206,12 @@ fn append_all(
             let position = (position, partitions.len());
             partitions.push(PartitionProduceResponse { index: data.index, ..Default::default() });
             let records = data.records.unwrap_or_default();
-            match append(call, request, verified, &topic, data.index, records) {
+            let attempted = append(call, request, verified, &topic, data.index, records);
+            if let Ok((partition, _)) = &attempted {
+                let usage = Usage { bytes_in: records.len() as u64, requests: 1, ..Usage::default() };
+                call.context.meter.add_to_topic(partition.topic_id(), usage);
+            }
+            match attempted {
                 Ok((partition, Attempted::Appended(done))) => {
                     results.succeed(position, (partition, done), records.len(), request.acks, || {
                         Sent::of(records)
@@ -288,6 +294,10 @@ impl Results {
         self.has_failed = true;
         let TopicProduceResponse { name, topic_id, partition_responses } =
             &mut self.response.responses[position.0];
+        let topics = &call.services().metadata.image().topics;
+        if let Some(topic) = topics.by_id(*topic_id).or_else(|| topics.by_name(name)) {
+            call.context.meter.add_to_topic(topic.id, Usage { errors: 1, ..Usage::default() });
+        }
         let response = &mut partition_responses[position.1];
         *response =
             error.into_response(call, response.index, (name, *topic_id), &mut self.response.node_endpoints);
@@ -373,6 +383,13 @@ fn find_partition(
     }
 }
 
+fn may_write_internal(call: &Call<'_>, topic: &str, records: &[u8]) -> bool {
+    match topic {
+        ottla_base::AUDIT_TOPIC => conditional::is_audit_batch(call, records),
+        _ => call.head.client_id == Some(ADMIN_CLIENT_ID),
+    }
+}
+
 fn append(
     call: &Call<'_>,
     request: &ProduceRequestView<'_>,
@@ -388,7 +405,7 @@ fn append(
         return Err(PartitionError::before_append(unknown.unwrap_or(ErrorCode::InvalidRequiredAcks)));
     }
     let partition = partition.map_err(PartitionError::before_append)?;
-    if topic_names::is_internal(partition.topic()) && call.head.client_id != Some(ADMIN_CLIENT_ID) {
+    if topic_names::is_internal(partition.topic()) && !may_write_internal(call, partition.topic(), records) {
         return Err(PartitionError::before_append(ErrorCode::InvalidTopicException));
     }
     let guard = results.of(partition.topic(), index);

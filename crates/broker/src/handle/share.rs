@@ -166,6 +166,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     };
     let max_bytes = request.max_bytes.clamp(0, fetch_max_bytes) as usize;
     let params = ShareFetchParams {
+        meter: call.context.meter.clone(),
         to: call.reply_to(),
         listener_name: call.context.listener_name.clone(),
         owner,

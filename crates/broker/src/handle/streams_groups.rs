@@ -46,6 +46,7 @@ fn is_served(call: &Call<'_>) -> bool {
 struct Member {
     services: Arc<Services>,
     client: Client,
+    caller: ottla_audit::Caller,
     /// `None` if no authorizer is configured.
     access: Option<Access>,
     to: ReplyTo,
@@ -77,6 +78,7 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let member = Member {
         services: services.clone(),
         client: call.context.client(),
+        caller: call.caller(),
         access: call.access(),
         to: call.reply_to(),
     };
@@ -162,7 +164,14 @@ impl Member {
         let topics = &self.services.internal_topics;
         let failures = topics.failures(&missing);
         let controller = self.services.controller().clone();
-        crate::event_loop::spawn(topics.clone().make(controller, self.client.clone(), missing, pause));
+        let created = topics.clone().make(controller, self.client.clone(), missing, pause);
+        let (services, caller) = (self.services.clone(), self.caller.clone());
+        crate::event_loop::spawn(async move {
+            for name in created.await {
+                let change = ottla_audit::changes::created_topic(&services.metadata.image(), &name);
+                services.audit.record(ottla_audit::Event::new(caller.clone(), "AutoCreateTopics", change));
+            }
+        });
         let more = failures.len().saturating_sub(MAX_LISTED_FAILURES);
         let listed = failures.iter().take(MAX_LISTED_FAILURES).cloned().collect::<Vec<_>>().join(", ");
         match (failures.len(), more) {

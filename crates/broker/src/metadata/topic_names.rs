@@ -17,6 +17,11 @@ const MAX_BYTES: usize = 249;
 
 /// Whether clients see the topic as internal.
 pub(crate) fn is_internal(name: &str) -> bool {
+    is_of_coordinator(name) || name == ottla_base::AUDIT_TOPIC
+}
+
+/// Whether the topic holds the state of a coordinator.
+pub(crate) fn is_of_coordinator(name: &str) -> bool {
     [OFFSETS, TRANSACTIONS, SHARE].contains(&name)
 }
 
@@ -36,6 +41,10 @@ pub(crate) fn force_safe_settings(name: &str, node: &NodeConfig, settings: &mut 
     let is_remote_metadata = name == ottla_tiering::METADATA_TOPIC;
     if is_remote_metadata || is_internal(name) {
         settings.retain(|key, _| !key.starts_with("remote.") && !key.starts_with("local.retention."));
+    }
+    // Events have no keys.
+    if name == ottla_base::AUDIT_TOPIC {
+        settings.insert("cleanup.policy".to_owned(), "delete".to_owned());
     }
     if is_remote_metadata {
         // Only the node's own setting for this topic is a decision to let its records expire.

@@ -30,7 +30,7 @@ impl Coordinators {
 
     /// Loads the shard of a partition that this node leads, if damage has kept it from loading.
     pub(crate) fn retry_loading(&self, partition: &Arc<Partition>) {
-        if topic_names::is_internal(partition.topic()) {
+        if topic_names::is_of_coordinator(partition.topic()) {
             let (coordinators, own) = (self.clone(), partition.clone());
             // That queue orders it with elections and resignations.
             partition.io().changes.run(move || {

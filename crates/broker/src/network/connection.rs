@@ -18,7 +18,7 @@ use ottla_protocol::ApiKey;
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, ReadBuf};
 use tracing::{debug, error, info};
 
-use crate::dispatch::throttling;
+use crate::dispatch::auditing;
 use crate::network::ConnectionHandle;
 use crate::network::inbox::Inbox;
 use crate::network::request_timer::{RequestTimer, TimedRequest};
@@ -334,7 +334,7 @@ impl Connection {
             }
             used += 4 + size;
             let call = Call::read(&self.thread, &self.context, frame)?;
-            let outcome = throttling::serve(&call)?;
+            let outcome = auditing::serve(&call)?;
             let request = self.timer.handled(&call);
             match outcome {
                 Outcome::Reply(reply) if !self.delayed.is_empty() => {

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use crate::event_loop;
 use ottla_metrics::clients::ClientKey;
 use ottla_metrics::network::{PhaseTimes, RequestKind, Software};
-use ottla_protocol::{ApiKey, Listener};
+use ottla_metrics::usage::Usage;
+use ottla_protocol::{ApiKey, ErrorCode, Listener};
 
 use super::request_log::{self, LoggedBodies};
 use super::schema_walk;
@@ -73,6 +74,9 @@ impl RequestTimer {
     pub(super) fn new(thread: Arc<NetThread>, context: Arc<RequestContext>) -> RequestTimer {
         let (name, version) = context.telemetry.software();
         let software = thread.metrics.lock().add_software(&context.listener_name, &name, &version);
+        if context.listener == Listener::Broker {
+            thread.services.network.usage.watch(context.meter.clone());
+        }
         let now = Instant::now();
         let (unsent, client_id) = (Vec::new(), String::new());
         let mut timer = RequestTimer {
@@ -97,6 +101,7 @@ impl RequestTimer {
         let (principal, host) = (context.principal_text(), context.address.ip());
         let key =
             ClientKey::new(&self.client_id, (name.as_str(), version.as_str()), &principal, host, listener);
+        context.meter.identify(&context.principal.name, &self.client_id);
         let clients = &mut self.thread.metrics.lock().clients;
         clients.remove(self.client.take());
         self.client = clients.add(key);
@@ -127,6 +132,13 @@ impl RequestTimer {
             client_id.clone_into(&mut self.client_id);
             self.identify();
         }
+        if !is_follower_fetch {
+            self.context.meter.add(Usage {
+                bytes_in: 4 + call.frame().len() as u64,
+                requests: 1,
+                ..Usage::default()
+            });
+        }
         let bodies = request_log::is_enabled().then(|| Box::new(LoggedBodies::of_request(call)));
         let handled = Instant::now();
         let started = std::mem::replace(&mut self.last, handled);
@@ -146,6 +158,14 @@ impl RequestTimer {
             return self.without_response(&request);
         }
         let errors = reply.errors.take().unwrap_or_else(|| schema_walk::errors(request.to, reply));
+        if !request.kind.is_follower_fetch {
+            let has_failed = errors.iter().any(|(error, _)| error != ErrorCode::None);
+            self.context.meter.add(Usage {
+                bytes_out: reply.size() as u64,
+                errors: has_failed.into(),
+                ..Usage::default()
+            });
+        }
         if let Some(bodies) = &mut request.bodies {
             bodies.set_response(request.to, reply);
             self.logged_bytes += bodies.len();

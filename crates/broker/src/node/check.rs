@@ -36,7 +36,7 @@ pub(super) fn errors(config: &NodeConfig) -> Vec<StartError> {
         errors.extend(ListenerSecurity::validate(config, listener).err());
         errors.extend(listen::check_address(config, listener, is_stopped).err());
     }
-    errors.extend(Authorization::of(config).err());
+    errors.extend(Authorization::of(config, None).err());
     errors.extend(super::RegistryPort::check(config, is_stopped).err());
     errors
 }

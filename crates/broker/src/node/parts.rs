@@ -8,6 +8,7 @@ use ottla_metrics::telemetry::ClientTelemetry;
 use ottla_quota::ClientQuotas;
 use ottla_quota::connections::{self, ConnectionQuotas};
 
+use crate::audit::AuditLog;
 use crate::config::connections::OutboundSecurity;
 use crate::config::dynamic::DynamicConfig;
 use crate::controller::{alter_partition, broker_liveness, expired_tokens, stalled_disks};
@@ -49,6 +50,7 @@ pub(super) fn services(
     let file = dynamic.file();
     let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
     let replicas = Arc::new(replicas);
+    let audit = Arc::new(AuditLog::new(file, lifecycle.cluster_id()));
     let inter_broker = Arc::new(InterBrokerChannel::new(file, outbound.to_brokers, metadata.clone()));
     let share_coordinator = Arc::new(ShareCoordinator::of(file));
     let persister = Arc::new(Persister::new(
@@ -71,13 +73,14 @@ pub(super) fn services(
         mirrors: Arc::default(),
         movers: Arc::default(),
         cleaners: Arc::default(),
-        schemas: Arc::new(SchemaStore::new(&replicas)),
+        schemas: Arc::new(SchemaStore::new(&replicas, audit.clone())),
         validator: RecordValidator::default(),
         tier: TieredStorage::open(&replicas)?,
         volumes: Arc::new(volumes),
         admission: ConnectionQuotas::new(connections::Limits::of(file, file)),
         quotas: Arc::new(ClientQuotas::new(file)),
-        authorization: Authorization::of(file)?.map(Arc::new),
+        authorization: Authorization::of(file, Some(audit.clone()))?.map(Arc::new),
+        audit,
         tokens: DelegationTokens::of(file),
         telemetry: Arc::new(ClientTelemetry::new(file.settings().int("telemetry.max.bytes"), lines.clone())),
         secured: sockets.iter().filter_map(|socket| socket.security.clone()).collect(),
@@ -148,6 +151,9 @@ pub(super) fn run_node(services: &Arc<Services>) {
     let (lifecycle, controller) = (&services.lifecycle, services.controller());
     supervise::spawn(lifecycle, "broker liveness watch", broker_liveness::run(controller.clone()));
     supervise::spawn(lifecycle, "key store watch", services.watch_stores(services.secured.clone()));
+    supervise::spawn(lifecycle, "inter-broker channel", services.inter_broker.clone().run());
+    supervise::spawn(lifecycle, "audit writer", crate::audit_writer::run(services.clone()));
+    supervise::spawn(lifecycle, "certificate watch", services.clone().warn_of_certificates());
     if let Some(tokens) = &services.tokens {
         supervise::spawn(lifecycle, "token sweep", expired_tokens::run(controller.clone(), tokens.sweep_ms));
     }
@@ -181,7 +187,6 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(lifecycle, "dead-letter writer", queues.run(services.share.clone()));
     let cleaning = share::prune_state_topic(share_coordinator.clone(), replicas.clone());
     supervise::spawn(lifecycle, "share state cleaner", cleaning);
-    supervise::spawn(lifecycle, "inter-broker channel", inter_broker.clone().run());
     supervise::spawn(lifecycle, "marker writer", markers.run());
     supervise::spawn(lifecycle, "housekeeping", housekeeping::run(replicas.clone()));
     let coordinators = coordinators(services);
@@ -200,6 +205,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     let sampled = services.clone();
     let disks = stalled_disks::watch(controller.clone(), move || {
         sampled.sample_history_if_due();
+        sampled.collect_usage_if_due();
         sampled.controller().update_quorum_alarms(&sampled.controller().quorum().status());
     });
     supervise::spawn(lifecycle, "stalled disk watch", disks);

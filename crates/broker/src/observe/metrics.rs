@@ -34,11 +34,14 @@ impl Services {
         requests::report_network_threads(&self.network, now, sink);
         self.report_disk_queues(sink);
         self.quotas.report(sink);
+        self.audit.report(sink);
+        self.report_certificates(sink);
         if let Some(opa) = self.authorization.as_ref().and_then(|it| it.opa.as_ref()) {
             opa.report(sink);
         }
         if self.config.file().roles.broker {
             self.telemetry.report(wall_ms(), sink);
+            self.report_usage(sink);
             self.report_broker(now, sink);
             self.report_assigned_replicas(&image, sink);
             groups::report_groups(&self.groups, &self.windows, sink);

@@ -5,6 +5,7 @@
 //! ([`metrics`]).
 //! Only the ok-to-stop check ([`restart`]) and the built-in plug-ins ([`plugins`]) contact another node.
 
+mod certificates;
 mod exporter;
 mod fetching;
 mod groups;
@@ -16,6 +17,7 @@ mod requests;
 mod restart;
 mod sasl_listeners;
 mod shares;
+mod usage;
 
 use std::path::Path;
 
@@ -60,6 +62,8 @@ impl Services {
             format!("the log directory {} is stalled: its disk is not responding", path.display())
         }));
         seen.notices.extend(self.replicas.brokers().alarms.notices());
+        seen.notices.extend(self.certificate_notices());
+        seen.notices.extend(self.audit.notice());
         seen.notices.extend(self.cleaners.warnings());
         seen.notices.extend(self.replicas.wait_notices());
         seen.notices.extend(self.quotas.storage_notice());

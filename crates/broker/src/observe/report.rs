@@ -81,6 +81,8 @@ impl Services {
         report.other_notices = first(
             [
                 self.replicas.brokers().alarms.notices_of(|kind| kind != Alarm::DamagedLog),
+                self.certificate_notices(),
+                self.audit.notice().into_iter().collect(),
                 self.cleaners.warnings(),
                 self.replicas.wait_notices(),
                 stopped,

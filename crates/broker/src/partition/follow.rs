@@ -59,7 +59,7 @@ impl Partition {
     /// the coordinators depend on them.
     fn is_disk_full(&self, state: &State) -> bool {
         state.dir.log().level() == Level::Hold
-            && !topic_names::is_internal(&self.topic)
+            && !topic_names::is_of_coordinator(&self.topic)
             && !topic_names::is_needed_to_free_space(&self.topic)
     }
 

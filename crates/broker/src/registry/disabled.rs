@@ -13,7 +13,7 @@ pub(crate) use verdict::{InvalidBatch, Verdict};
 pub(crate) struct SchemaStore(());
 
 impl SchemaStore {
-    pub(crate) fn new(_: &Arc<ReplicaManager>) -> SchemaStore {
+    pub(crate) fn new(_: &Arc<ReplicaManager>, _: Arc<crate::audit::AuditLog>) -> SchemaStore {
         SchemaStore(())
     }
 

@@ -3,6 +3,7 @@
 //! The thread `schema-store` runs that protocol and its requests to the brokers. `schema-apply` applies records, and
 //! `schema-decide` parses and compares schemas. A caller's thread only looks up IDs, and never waits for a lock.
 
+pub(super) mod auditing;
 mod brokers;
 mod checkpoint;
 mod copy;
@@ -18,12 +19,14 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use ottla_audit::Caller;
 use ottla_registry::consistency::{DEADLINE_MS, Failure, LEASE_MS};
 use ottla_registry::{Access, Authorizer, Decision, Registry, Request, Response};
 use ottla_schemas::Compatibility;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
+use crate::audit::AuditLog;
 use crate::controller::ControllerHost;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::{resources, supervise};
@@ -57,12 +60,15 @@ impl Settings {
 struct Admitted {
     request: Request,
     authorizer: Arc<dyn Authorizer + Send + Sync>,
+    /// Set if the request may write.
+    caller: Option<Caller>,
     _permit: OwnedSemaphorePermit,
 }
 
 /// This node's copy of the registry. Every broker has one as `Services::schemas`. It starts nothing before its first use.
 pub(crate) struct SchemaStore {
     replicas: Arc<ReplicaManager>,
+    pub(super) audit_log: Arc<AuditLog>,
     settings: Settings,
     /// Set when the broker has joined the cluster. Its metadata is not a part of the past from then on.
     controller: OnceLock<Arc<ControllerHost>>,
@@ -91,7 +97,7 @@ fn stopping() -> Failure {
 }
 
 impl SchemaStore {
-    pub(crate) fn new(replicas: &Arc<ReplicaManager>) -> SchemaStore {
+    pub(crate) fn new(replicas: &Arc<ReplicaManager>, audit_log: Arc<AuditLog>) -> SchemaStore {
         let node = replicas.static_config();
         let config = node.schema_registry().map_err(|problems| problems.to_string()).and_then(|config| {
             let level = config.compatibility_level.parse::<Compatibility>().map_err(|it| it.to_string())?;
@@ -123,6 +129,7 @@ impl SchemaStore {
             settings,
             controller: OnceLock::new(),
             has_joined: Notify::new(),
+            audit_log,
             commands,
             thread: Mutex::default(),
             admission: Arc::new(Semaphore::new(MAX_REQUESTS)),
@@ -173,6 +180,7 @@ impl SchemaStore {
         self: &Arc<Self>,
         request: Request,
         authorizer: Arc<dyn Authorizer + Send + Sync>,
+        caller: Option<Caller>,
     ) -> Response {
         let access = request.access();
         // Before the lookup, which must see all that the lease's barrier has waited for.
@@ -188,7 +196,7 @@ impl SchemaStore {
             }
             found => found.filter(|response| response.status == 200),
         };
-        let served = Box::pin(self.serve(request, authorizer, known)).await;
+        let served = Box::pin(self.serve(request, authorizer, caller, known)).await;
         served.unwrap_or_else(|failure| Response::error(failure.code, &failure.message))
     }
 
@@ -217,9 +225,10 @@ impl SchemaStore {
         self: &Arc<Self>,
         request: Request,
         authorizer: Arc<dyn Authorizer + Send + Sync>,
+        caller: Option<Caller>,
         known: Option<Response>,
     ) -> Result<Response, Failure> {
-        let admitted = Arc::new(Admitted { request, authorizer, _permit: self.admit()? });
+        let admitted = Arc::new(Admitted { request, authorizer, caller, _permit: self.admit()? });
         if admitted.request.access() != Access::None
             && self.barrier(known.is_some()).await? == Freshness::Stale
         {
@@ -237,7 +246,10 @@ impl SchemaStore {
         admitted: Option<Arc<Admitted>>,
     ) -> Result<Response, Failure> {
         let prepared = self.decide(admitted.clone()).await?;
-        let Some(proposal) = prepared.proposal else { return Ok(prepared.response) };
+        let Some(proposal) = prepared.proposal else {
+            self.audit(admitted.as_deref(), &prepared, true);
+            return Ok(prepared.response);
+        };
         let (done, response) = oneshot::channel();
         self.send(Command::Write(proposal, driver::Write { admitted, prepared, done }))?;
         response.await.map_err(|_| stopping())?

@@ -6,12 +6,15 @@ pub(crate) mod memory;
 pub(crate) mod session;
 pub(crate) mod thread;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use ottla_audit::{Caller, Service};
 use ottla_metrics::telemetry::TelemetryConnection;
+use ottla_metrics::usage::Meter;
 use ottla_protocol::frame::RequestHead;
 use ottla_protocol::messages::DefaultPrincipalData;
 use ottla_protocol::wire::{DecodeError, Message, View};
@@ -73,6 +76,12 @@ pub(crate) struct RequestContext {
     pub(crate) share: ShareConnection,
     /// The client information reported for telemetry.
     pub(crate) telemetry: TelemetryConnection,
+    /// The connection's traffic since it was last collected.
+    pub(crate) meter: Arc<Meter>,
+    /// The groups whose offsets this connection has set, as far as the audit log has recorded that.
+    pub(crate) recorded_groups: Mutex<BTreeSet<String>>,
+    /// The existing user that an authentication in progress has named.
+    pub(crate) claimed_user: Mutex<Option<String>>,
 }
 
 impl RequestContext {
@@ -98,6 +107,9 @@ impl RequestContext {
             heartbeat_token: OnceLock::new(),
             share: ShareConnection::default(),
             telemetry: TelemetryConnection::default(),
+            meter: Arc::default(),
+            recorded_groups: Mutex::default(),
+            claimed_user: Mutex::default(),
         }
     }
 
@@ -232,8 +244,15 @@ impl<'a> Call<'a> {
             acls: authorization.acls(),
             principal: Principal::new(&identity.r#type, &identity.name),
             host: java_address(self.context.address.ip()).into(),
+            client_id: self.head.client_id.unwrap_or_default().to_owned(),
             api: self.api(),
         })
+    }
+
+    /// Returns the client as the audit log names it.
+    pub(crate) fn caller(&self) -> Caller {
+        let (context, client_id) = (self.context, self.head.client_id.unwrap_or_default());
+        Caller::new(Service::Kafka, &context.principal_text(), Some(context.address.ip()), client_id)
     }
 
     pub(crate) fn now_ms(&self) -> i64 {

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::{Arc, LazyLock};
 
+use ottla_audit::{Caller, Event, Service};
 use ottla_metadata::Image;
 use ottla_metrics::line_budget::sanitize;
 use ottla_protocol::ApiKey;
@@ -143,10 +144,14 @@ impl Session {
     }
 }
 
-/// Counts a failed authentication and logs the reason.
+/// Counts a failed authentication, records it and logs the reason.
 pub(crate) fn log_auth_failure((services, now_ms): (&Services, i64), peer: &RequestContext, why: &str) {
     let name = &peer.listener_name;
     services.quotas.listener_metrics.authenticated(name, false);
+    let principal = peer.claimed_user.lock().take().map(|user| format!("User:{user}")).unwrap_or_default();
+    let caller =
+        Caller::new(Service::Kafka, &principal, Some(peer.address.ip()), &peer.telemetry.software().0);
+    services.audit.record(Event::failed_logon(caller, &format!("listener {name}: {why}")));
     if let Some(suppressed) = services.lines.spend(now_ms) {
         let again = if peer.session.is_some() { "re-" } else { "" };
         let (host, port, why) = (peer.address.ip().to_canonical(), peer.address.port(), sanitize(why));
@@ -164,15 +169,20 @@ struct Credentials<'a> {
     now_ms: i64,
     /// Set if an OAUTHBEARER token was verified that is forwarded with the principal.
     forwarded: Cell<Option<ForwardedToken>>,
+    /// Gets the name of a user that exists. Any other name could be a password in the wrong field.
+    claimed_user: &'a Mutex<Option<String>>,
 }
 
 impl Users for Credentials<'_> {
     fn password(&self, user: &str) -> Option<&str> {
-        self.sasl.passwords.get(user).map(String::as_str)
+        let password = self.sasl.passwords.get(user)?;
+        *self.claimed_user.lock() = Some(user.to_owned());
+        Some(password)
     }
 
     fn credential(&self, hash: Hash, user: &str) -> Option<Credential> {
         let known = self.image.scram.get(&(hash.code(), user.to_owned()))?;
+        *self.claimed_user.lock() = Some(user.to_owned());
         let keys = Keys { stored: known.stored_key.to_vec(), server: known.server_key.to_vec() };
         Some(Credential { salt: known.salt.to_vec(), keys, iterations: known.iterations })
     }
@@ -213,7 +223,14 @@ pub(crate) fn sasl_step(
 ) -> AuthenticatorStep {
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.credentials(), services.tokens.as_deref());
-    let users = Credentials { sasl, image, tokens, now_ms, forwarded: Cell::default() };
+    let users = Credentials {
+        sasl,
+        image,
+        tokens,
+        now_ms,
+        forwarded: Cell::default(),
+        claimed_user: &peer.claimed_user,
+    };
     let at = ListenerContext::new(&sasl.mechanisms, &users, &nonce, &*DECOY, now_ms);
     let is_logged = login.pending_failure().is_some();
     let reaction = login.step(frame, at);

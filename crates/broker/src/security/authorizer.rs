@@ -6,15 +6,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
+use ottla_audit::{Activity, Caller, Change, Event, Outcome, Service, changes};
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_metrics::line_budget::{LineBudget, sanitize};
 use ottla_security::SuperUsers;
-use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
+use ottla_security::authorizer::{
+    Access, Acls, Audit, Authorizer, DenialObserver, Operation, Resource, STANDARD_AUTHORIZER,
+};
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use super::opa::Opa;
+use crate::audit::AuditLog;
 use crate::lifecycle::clock::wall_ms;
 use crate::start_error::StartError;
 
@@ -44,7 +48,10 @@ struct Entries {
 impl Authorization {
     /// Creates the configured authorizer, or returns `None` if `authorizer.class.name` is not set. It opens no
     /// socket and starts no thread.
-    pub(crate) fn of(config: &NodeConfig) -> Result<Option<Authorization>, StartError> {
+    pub(crate) fn of(
+        config: &NodeConfig,
+        audit: Option<Arc<AuditLog>>,
+    ) -> Result<Option<Authorization>, StartError> {
         let settings = config.settings();
         let class = settings.text("authorizer.class.name").unwrap_or_default();
         if class.is_empty() {
@@ -86,6 +93,7 @@ impl Authorization {
                 }
             }),
             audit_allowed: Some(allowed),
+            on_denial: audit.filter(|audit| audit.is_enabled()).map(record_denials),
         };
         let acls = Arc::new(if opa.is_some() { Acls::unknown() } else { Acls::default() });
         Ok(Some(Authorization {
@@ -135,6 +143,41 @@ impl Authorization {
     pub(crate) fn with_acls<T>(&self, read: impl FnOnce(&Arc<Acls>) -> T) -> T {
         if self.is_loaded() { read(&self.entries.load().acls) } else { read(&Arc::new(Acls::unknown())) }
     }
+}
+
+/// Records denials in the audit log. Those of administrative requests are recorded with the request, which shows more.
+fn record_denials(audit: Arc<AuditLog>) -> DenialObserver {
+    Box::new(move |access: &Access, operation: Operation, on: Resource<'_>| {
+        if changes::is_always_administrative(access.api) {
+            return;
+        }
+        let activity = match operation {
+            Operation::Read
+            | Operation::Describe
+            | Operation::DescribeConfigs
+            | Operation::DescribeTokens => Activity::Read,
+            Operation::Create | Operation::CreateTokens => Activity::Create,
+            Operation::Delete => Activity::Delete,
+            _ => Activity::Update,
+        };
+        let resource_type = match on {
+            Resource::Topic(_) => "topic",
+            Resource::Group(_) => "group",
+            Resource::Cluster => "cluster",
+            Resource::TransactionalId(_) => "transactional-id",
+            Resource::DelegationToken(_) => "delegation-token",
+            Resource::User(_) => "user",
+        };
+        let caller = Caller::new(
+            Service::Kafka,
+            access.principal.as_str(),
+            access.host.parse().ok(),
+            &access.client_id,
+        );
+        let change = Change::new(activity, resource_type, on.name())
+            .ended(Outcome::Denied, &format!("needs {operation:?}"));
+        audit.record(Event::new(caller, access.api.name(), change));
+    })
 }
 
 /// Formats a denial for the log, or returns `None` if the rate limit is reached. The text is sanitized

@@ -59,6 +59,8 @@ pub(crate) struct SecurityConfig {
     pub(crate) client: Vec<(String, String)>,
     /// A TLS configuration for browsers, with the same certificate and no client authentication.
     pub(crate) browser_tls: Option<Arc<ServerConfig>>,
+    /// The certificates without which no client can connect.
+    pub(crate) lifetimes: Vec<tls::Lifetime>,
 }
 
 /// The SASL configuration of a listener.
@@ -76,6 +78,14 @@ pub(crate) struct Sasl {
     pub(crate) receive_bytes: usize,
     /// `connection.failed.authentication.delay.ms`.
     pub(crate) failure_delay: Duration,
+}
+
+impl Sasl {
+    /// Returns whether the user has a password here, or a SCRAM credential.
+    pub(crate) fn knows(&self, image: &ottla_metadata::Image, user: &str) -> bool {
+        let has_credential = |(mechanism, _): &(SaslMechanism, i64)| matches!(mechanism, SaslMechanism::Scram(hash) if image.scram.get(&(hash.code(), user.to_owned())).is_some());
+        self.passwords.contains_key(user) || self.mechanisms.iter().any(has_credential)
+    }
 }
 
 /// The node's configuration as seen by one listener, with its `listener.name.*` overrides.
@@ -257,7 +267,8 @@ impl SecurityConfig {
         let sasl = if listener.protocol.uses_sasl() { Some(keys.sasl()?) } else { None };
         let browser_tls = tls.as_ref().map(|_| tls::server(&|key| keys.text(key), ClientAuth::None));
         let browser_tls = browser_tls.transpose().map_err(|error| keys.invalid(error.key, error.why))?;
-        Ok(SecurityConfig { tls, mapping, sasl, client: keys.client()?, browser_tls })
+        let lifetimes = tls.as_ref().map(|_| tls::lifetimes(&|key| keys.text(key))).unwrap_or_default();
+        Ok(SecurityConfig { tls, mapping, sasl, client: keys.client()?, browser_tls, lifetimes })
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metrics::usage::{Meter, Usage};
 use ottla_protocol::ErrorCode;
 use ottla_share::{AcquireLimits, SessionOwner, SessionPartition};
 use tokio::time::{Instant, timeout_at};
@@ -23,6 +24,7 @@ use crate::storage::nonblocking::{RequestError, Retry};
 pub(crate) struct ShareFetchParams {
     pub(crate) to: ReplyTo,
     pub(crate) listener_name: Arc<str>,
+    pub(crate) meter: Arc<Meter>,
     pub(crate) owner: SessionOwner,
     pub(crate) max_wait_ms: u64,
     pub(crate) min_bytes: usize,
@@ -89,7 +91,21 @@ impl DelayedShareFetch {
             (at, PartitionResult { acknowledged: Some(outcome), ..PartitionResult::default() })
         }));
         let image = self.manager.replicas().image();
-        let ShareFetchParams { to, listener_name, .. } = &self.params;
+        let ShareFetchParams { to, listener_name, meter, .. } = &self.params;
+        for ((topic_id, _), result) in
+            partitions.iter().filter(|((id, _), _)| image.topics.by_id(*id).is_some())
+        {
+            let bytes_out = result.taken.as_ref().map_or(0, |taken| taken.slice.len() as u64);
+            let usage = Usage {
+                bytes_out,
+                requests: (bytes_out > 0).into(),
+                errors: result.error.is_some().into(),
+                bytes_in: 0,
+            };
+            if usage != Usage::default() {
+                meter.add_to_topic(*topic_id, usage);
+            }
+        }
         response(*to, &image, listener_name, config.settings.lock_ms, partitions)
     }
 

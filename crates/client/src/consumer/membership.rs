@@ -305,5 +305,8 @@ impl Consumer {
 
 /// Returns whether this is one of Kafka's internal topics.
 fn is_internal(topic: &str) -> bool {
-    matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
+    matches!(
+        topic,
+        "__consumer_offsets" | "__transaction_state" | "__share_group_state" | ottla_base::AUDIT_TOPIC
+    )
 }

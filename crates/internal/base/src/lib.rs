@@ -10,3 +10,6 @@ pub mod percent;
 pub mod random;
 pub mod sort;
 pub mod uuid_text;
+
+/// The internal topic of the audit log.
+pub const AUDIT_TOPIC: &str = "__ottla_audit";

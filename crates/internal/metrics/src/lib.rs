@@ -8,6 +8,7 @@ pub mod history;
 pub mod line_budget;
 pub mod network;
 pub mod telemetry;
+pub mod usage;
 mod windows;
 
 pub use count::{Count, TopicTotals, TopicTraffic, TopicTrafficRegistry, thread_number};

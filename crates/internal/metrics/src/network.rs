@@ -167,11 +167,17 @@ pub struct NetworkMetrics {
     threads: Mutex<BTreeMap<String, Arc<ThreadMetrics>>>,
     /// The rate limit of the slow-request log.
     pub slow_lines: LineBudget,
+    /// The traffic by client.
+    pub usage: crate::usage::ClientUsage,
 }
 
 impl Default for NetworkMetrics {
     fn default() -> NetworkMetrics {
-        NetworkMetrics { threads: Mutex::default(), slow_lines: LineBudget::new(100, 100) }
+        NetworkMetrics {
+            threads: Mutex::default(),
+            slow_lines: LineBudget::new(100, 100),
+            usage: Default::default(),
+        }
     }
 }
 

@@ -405,6 +405,12 @@ impl Sessions {
             return Err(AuthError::ClusterUnavailable(cluster_error));
         }
         self.throttle.lock().await.failed(from.address, user, self.start.elapsed());
+        // The listener's event has the user's name if there is such a user, but only this one has the address.
+        let caller = ottla_audit::Caller::new(ottla_audit::Service::Console, "", Some(from.address), "");
+        self.node.record_audit_event(ottla_audit::Event::failed_logon(
+            caller,
+            &AuthError::InvalidCredentials.to_string(),
+        ));
         Err(AuthError::InvalidCredentials)
     }
 }

@@ -78,6 +78,7 @@ impl MetricScope {
                 "kafka_broker_",
                 "kafka_topic_",
                 "kafka_consumergroup_",
+                "ottla_cluster_",
                 "ottla_consumergroup_",
                 "ottla_metrics_groups_",
             ]

@@ -172,6 +172,9 @@ pub trait LocalNode: Send + Sync + 'static {
         false
     }
 
+    /// Adds an event to the node's audit log.
+    fn record_audit_event(&self, _event: ottla_audit::Event) {}
+
     /// Returns the TLS configuration for clients that start a TLS handshake, or `None` to disable HTTPS.
     fn tls(&self) -> Option<Arc<ServerConfig>> {
         None

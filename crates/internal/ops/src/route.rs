@@ -8,6 +8,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::header::{ALLOW, HeaderValue, RETRY_AFTER, SET_COOKIE, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{StatusCode, Uri};
+use ottla_audit::{Activity, Caller, Change, Event, Service};
 use ottla_http::HostNames;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -260,6 +261,7 @@ impl RequestContext<'_> {
             // A preview changes nothing, so this machine needs no token for one.
             let is_local_preview = self.target.has("dry_run") && guard::is_local(self.head, self.from);
             if let Some(why) = change_denied.filter(|why| *why != TOKEN_REQUIRED || !is_local_preview) {
+                self.shared.node.record_audit_event(self.auditor(route, &caller)(StatusCode::FORBIDDEN));
                 return Ok(failure(ApiError::new(StatusCode::FORBIDDEN, why)));
             }
             self.shared.sessions.confirm(&caller).await?;
@@ -280,7 +282,7 @@ impl RequestContext<'_> {
             }
         };
         let (shared, target) = (self.shared.clone(), self.target.clone());
-        let peer = self.from.address;
+        let (peer, event, node) = (self.from.address, self.auditor(route, &caller), shared.node.clone());
         let call =
             Call { shared, caller, peer, dry_run: target.has("dry_run"), target, change_denied, state: None };
         if route.kind != RouteKind::Change || call.dry_run {
@@ -292,6 +294,7 @@ impl RequestContext<'_> {
             let (_permit, user) =
                 (permit, call.caller.user.clone().unwrap_or_else(|| "ANONYMOUS".to_owned()));
             let response = api::handle(route, call, body).await.unwrap_or_else(failure);
+            node.record_audit_event(event(response.status()));
             info!(
                 "console change by {user:?} from {peer}: POST {path} returned {}",
                 response.status().as_u16()
@@ -301,6 +304,20 @@ impl RequestContext<'_> {
         let stopped =
             |_| failure(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "this node is shutting down"));
         Ok(change.await.unwrap_or_else(stopped))
+    }
+
+    /// Returns a function that makes the audit event of a change. Brokers record its requests too, but with this node's address.
+    fn auditor(
+        &self,
+        route: &'static api::Route,
+        user: &ConsoleUser,
+    ) -> impl FnOnce(StatusCode) -> Event + use<> {
+        let principal = format!("User:{}", user.user.as_deref().unwrap_or("ANONYMOUS"));
+        let agent = self.head.headers.get(hyper::header::USER_AGENT).and_then(|value| value.to_str().ok());
+        let caller =
+            Caller::new(Service::Console, &principal, Some(self.from.address), agent.unwrap_or_default());
+        let change = Change::new(Activity::Update, "path", address_of(self.head));
+        move |status| Event::new(caller, &format!("POST {}", route.path), change.with_status(status.as_u16()))
     }
 
     /// Returns the reason why this client may not change the cluster, if there is one.

@@ -22,6 +22,49 @@ pub struct Request {
     pub(crate) query: Query,
 }
 
+impl Request {
+    /// Returns the name of the operation and its subject or context, for the audit log. The subject of global settings is empty.
+    pub fn describe(&self) -> (&'static str, &str) {
+        match &self.route {
+            Route::Register(subject, _) => ("RegisterSchema", subject),
+            Route::DeleteSubject(subject) => ("DeleteSubject", subject),
+            Route::DeleteVersion(subject, _) => ("DeleteSchemaVersion", subject),
+            Route::DeleteContext(context) => ("DeleteContext", context),
+            Route::PutConfig(subject, _) => ("UpdateConfig", subject),
+            Route::PutMode(subject, _) => ("UpdateMode", subject),
+            Route::DeleteSetting(Setting::Config, subject) => ("DeleteConfig", subject),
+            Route::DeleteSetting(Setting::Mode, subject) => ("DeleteMode", subject),
+            Route::GetSetting(_, subject) => ("ReadConfig", subject),
+            Route::Versions(subject)
+            | Route::Version(subject, ..)
+            | Route::ByMetadata(subject)
+            | Route::Lookup(subject, _)
+            | Route::Check(subject, _)
+            | Route::CheckVersion(subject, ..) => ("ReadSchema", subject),
+            _ => ("ReadSchema", ""),
+        }
+    }
+
+    /// Returns whether the request deletes permanently.
+    pub fn is_permanent(&self) -> bool {
+        self.query.permanent
+    }
+
+    /// Returns the request that reads what this one changes: the subject's versions, or the setting.
+    pub fn reading_back(&self) -> Option<Request> {
+        let route = match &self.route {
+            Route::Register(subject, _)
+            | Route::DeleteSubject(subject)
+            | Route::DeleteVersion(subject, _) => Route::Versions(subject.clone()),
+            Route::PutConfig(subject, _) => Route::GetSetting(Setting::Config, subject.clone()),
+            Route::PutMode(subject, _) => Route::GetSetting(Setting::Mode, subject.clone()),
+            Route::DeleteSetting(setting, subject) => Route::GetSetting(*setting, subject.clone()),
+            _ => return None,
+        };
+        Some(Request { route, query: Query { deleted: self.query.permanent, ..Query::default() } })
+    }
+}
+
 /// What a request does with the registry's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

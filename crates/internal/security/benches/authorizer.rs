@@ -35,6 +35,7 @@ fn access(entries: usize) -> Access {
     let authorizer = Authorizer {
         super_users: SuperUsers::parse("User:admin").expect("a principal"),
         allows_without_entries: false,
+        on_denial: None,
         audit_allowed: None,
         audit: Box::new(|_| ()),
     };
@@ -43,6 +44,7 @@ fn access(entries: usize) -> Access {
         acls: Arc::new(Acls::new(entries.iter())),
         principal: Principal::user("user-42"),
         host: "10.0.0.7".into(),
+        client_id: String::new(),
         api: ApiKey::Produce,
     }
 }

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+pub mod audit;
 mod metrics;
 mod node;
 pub mod problem;
@@ -7,6 +8,7 @@ pub mod recovery;
 pub mod report;
 pub mod scram;
 pub mod transaction;
+pub mod usage;
 
 pub use metrics::{
     Family, HistogramSample, HistogramSink, MetricSample, MetricSink, MetricType, bool_gauge, counter, gauge,

@@ -13,6 +13,8 @@ pub struct BackupStatus {
     pub reported_ms: i64,
     /// The time of the last restore point.
     pub point_ms: Option<i64>,
+    /// The time between the runs of a scheduled backup. `None` for a continuous one.
+    pub interval_ms: Option<i64>,
     /// The number of times that retention or DeleteRecords has overtaken it.
     pub gaps: u64,
     /// Why there is no newer restore point.
@@ -84,9 +86,12 @@ impl BackupStatus {
         age_ms(self.point_ms, now_ms)
     }
 
-    /// Returns whether the last restore point, or without one the last report, is over five minutes old.
+    /// Returns whether the last restore point, or without one the last report, is over five minutes late. A scheduled run may take a
+    /// quarter of its interval longer than the last.
     pub fn is_overdue(&self, now_ms: i64) -> bool {
-        age_ms(self.point_ms.or(Some(self.reported_ms)), now_ms) > Some(OVERDUE_MS)
+        let interval_ms = self.interval_ms.unwrap_or(0);
+        age_ms(self.point_ms.or(Some(self.reported_ms)), now_ms)
+            > Some(interval_ms.saturating_add(OVERDUE_MS.max(interval_ms / 4)))
     }
 }
 
@@ -106,5 +111,20 @@ impl MirrorStatus {
     /// Returns the number of topics that are no longer followed.
     pub fn failed_topics(&self) -> usize {
         self.topics.iter().filter(|topic| topic.problem.is_some()).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nightly_backup_is_overdue_only_after_a_missed_night() {
+        const HOUR: i64 = 3_600_000;
+        let is_overdue = |interval_ms, now_ms| {
+            BackupStatus { point_ms: Some(0), interval_ms, ..Default::default() }.is_overdue(now_ms)
+        };
+        assert_eq!([1, 25, 31].map(|hours| is_overdue(Some(24 * HOUR), hours * HOUR)), [false, false, true]);
+        assert_eq!([4, 6].map(|minutes| is_overdue(None, minutes * 60_000)), [false, true]);
     }
 }

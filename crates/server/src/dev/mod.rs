@@ -5,6 +5,7 @@ macro_rules! outln {
     ($($line:tt)*) => { super::outln(format_args!($($line)*)) };
 }
 
+mod apply;
 mod changes;
 mod commands;
 mod ports;
@@ -77,6 +78,10 @@ struct Arguments {
     /// Stop when standard input is closed, so that the cluster exits with its parent process.
     #[arg(long)]
     until_eof: bool,
+    /// Create the topics, users, ACLs, quotas and schemas of this YAML file or directory, as ottla apply does, before the cluster
+    /// is ready. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    apply: Vec<PathBuf>,
     /// Set a property on every node. Can be repeated.
     #[arg(long = "override", value_name = "PROPERTY=VALUE", value_parser = property)]
     overrides: Vec<(String, String)>,

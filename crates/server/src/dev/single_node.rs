@@ -55,6 +55,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     super::print_build_notice();
     outln!("Ctrl-C stops the node; {}.", data_dir.after_shutdown());
     let bootstrap = format!("localhost:{port}");
+    super::apply::run(options.arguments, &bootstrap, None).inspect_err(|_| running.node.stop())?;
     let own = NodeState {
         id: 1,
         state: "running",

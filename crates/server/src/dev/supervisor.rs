@@ -95,6 +95,14 @@ pub(super) fn serve(
     }
     print_banner(&cluster, &data_dir, (layout, secrets.as_ref()), &options)?;
     let bootstrap = cluster.bootstrap();
+    if let Err(why) = super::apply::run(
+        options.arguments,
+        &bootstrap,
+        secrets.as_ref().map(|it| it.path("admin.properties")),
+    ) {
+        cluster.stop_all(STOP_TIMEOUT).map_err(to_message)?;
+        return Err(why);
+    }
     ready.announce(&commands::cluster_state(&cluster, &bootstrap))?;
     on_lines(sender.clone(), options.arguments.until_eof);
     match options.arguments.ready {

@@ -187,7 +187,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open file limit."
           runbook_url: docs/guides/troubleshooting.md#a-node-is-running-out-of-file-descriptors
-  - name: ottla-clients
+  - name: ottla-security
+    rules:
+      - alert: OttlaCertificateExpiring
+        expr: max by (namespace, job, instance, subject) (ottla_certificate_renewal_overdue) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The certificate {{ $labels.subject }} of {{ $labels.instance }} is near or past its expiry."
+          runbook_url: docs/guides/troubleshooting.md#a-certificate-expires
+      - alert: OttlaAuditEventsUnstored
+        expr: increase(ottla_audit_events_unstored_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has written audit events to its log instead of the audit topic."
+          runbook_url: docs/guides/troubleshooting.md#audit-events-are-not-stored
+- name: ottla-clients
     rules:
       - alert: OttlaProduceLatencyHigh
         expr: >-
@@ -300,7 +317,16 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape the backup{{ with $labels.backup }} {{ . }}{{ end }} of {{ $labels.job }}."
           runbook_url: docs/guides/troubleshooting.md#a-backup-is-down
-      # A gap is usually found at a restart, in the first sample of a new instance, which increase() would miss.
+      # A scheduled backup has no process to scrape between its runs, so the cluster reports it.
+      - alert: OttlaBackupOverdue
+        expr: max by (namespace, job, backup) (ottla_cluster_backup_overdue) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backup {{ $labels.backup }} has stopped, or has missed a scheduled run."
+          runbook_url: docs/guides/troubleshooting.md#a-backup-is-overdue
+# A gap is usually found at a restart, in the first sample of a new instance, which increase() would miss.
       - alert: OttlaBackupGap
         expr: >-
           max by (namespace, job, backup) (ottla_backup_gaps_total)

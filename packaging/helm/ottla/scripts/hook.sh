@@ -69,6 +69,26 @@ create_users() {
   done
 }
 
+has_all_brokers() {
+  local brokers
+  brokers=$(timeout 20 kafka-broker-api-versions.sh --bootstrap-server "$OTTLA_BOOTSTRAP" \
+    --command-config "$OTTLA_COMMAND_CONFIG" | grep -c '(id: ')
+  echo "$brokers of $BROKERS brokers are running."
+  ((brokers >= BROKERS))
+}
+
+# A node that restarts can fail an attempt. A mistake in the files fails every attempt, and must not take half an hour.
+apply_files() {
+  local _
+  for _ in 1 2 3 4 5; do
+    retry has_all_brokers
+    # shellcheck disable=SC2086
+    if ottla apply -f /etc/ottla/apply $APPLY_OPTIONS; then return; fi
+    sleep 5
+  done
+  fail "failed to apply the value apply.files; the cause is above."
+}
+
 drain_nodes() {
   # shellcheck disable=SC2086
   ottla node remove $REMOVE_NODES --yes --allow-fragile-quorum --no-wait --throttle "$REMOVE_THROTTLE"

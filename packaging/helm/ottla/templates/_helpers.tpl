@@ -23,6 +23,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ if .Values.scram.secretName }}SASL_SSL{{ else if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{/*
+The name of the ConfigMap with apply.files, or nothing if there are none. It depends on their contents, so that a Job of
+an earlier change never combines its own options with newer files.
+*/}}
+{{- define "ottla.applyFiles" -}}
+{{ with (.Values.apply).files }}{{ $.Release.Name }}-apply-{{ toJson . | sha256sum | trunc 8 }}{{ end }}
+{{- end }}
+
 {{/* The registry's URL scheme, or nothing if it is disabled. With --reuse-values, an older release lacks the key. */}}
 {{- define "ottla.registryScheme" -}}
 {{ if (.Values.schemaRegistry).enabled }}{{ ternary "https" "http" (not (empty .Values.tls.secretName)) }}{{ end }}

@@ -40,3 +40,13 @@ data:
   {{- range $cluster.pools }}
   pool-{{ .name }}.properties: | {{- include "ottla.serverProperties" (list $ .) | nindent 4 }}
   {{- end }}
+{{- with include "ottla.applyFiles" . }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ . }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{- include "ottla.labels" $ | nindent 4 }}
+data: {{ toJson $.Values.apply.files }}
+{{- end }}

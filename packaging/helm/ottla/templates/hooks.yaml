@@ -25,6 +25,9 @@ or to kubectl, for which they are ordinary objects. It must suit both.
 {{- if $after }}
   {{- $jobs = append $jobs (dict "name" "finish" "on" "post-install,post-upgrade" "weight" 2 "steps" $after) }}
 {{- end }}
+{{- if include "ottla.applyFiles" . }}
+  {{- $jobs = append $jobs (dict "name" "apply" "on" "post-install,post-upgrade" "weight" 3 "steps" (list "apply_files")) }}
+{{- end }}
 {{- range $job := $jobs }}
 {{- $spec := include "ottla.jobSpec" (list $ $job $installed.online) }}
 ---
@@ -98,13 +101,24 @@ spec: {{- $spec }}
                 log.dirs=/tmp/log
             {{- end }}
             {{- end }}
-            {{- include "ottla.env" $root | nindent 12 }}
+            {{- if eq $job.name "apply" }}
+            - {name: BROKERS, value: {{ len $cluster.brokers | quote }}}
+            - {name: APPLY_OPTIONS, value: "{{ if $root.Values.apply.prune }}--prune {{ end }}{{ if $root.Values.apply.allowLowering }}--allow-lowering{{ end }}"}
+            {{- end }}
+{{- include "ottla.env" $root | nindent 12 }}
+          {{- if and (eq $job.name "apply") $root.Values.apply.secretName }}
+          envFrom:
+            - secretRef: {name: {{ quote $root.Values.apply.secretName }}}
+          {{- end }}
           volumeMounts:
             {{- include "ottla.volumeMounts" $root | nindent 12 }}
             {{- if $records }}
             - {name: account, mountPath: /etc/ottla/account}
             {{- end }}
-            {{- range $root.Values.extraVolumeMounts }}
+            {{- if eq $job.name "apply" }}
+            - {name: apply, mountPath: /etc/ottla/apply}
+            {{- end }}
+{{- range $root.Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
       volumes:
@@ -113,7 +127,10 @@ spec: {{- $spec }}
         {{- if $records }}
         {{- include "ottla.accountVolume" $root | nindent 8 }}
         {{- end }}
-        {{- range $root.Values.extraVolumes }}
+        {{- if eq $job.name "apply" }}
+        - {name: apply, configMap: {name: {{ include "ottla.applyFiles" $root }}}}
+        {{- end }}
+{{- range $root.Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
 {{- end }}

@@ -121,7 +121,8 @@ pub(super) async fn authenticate(client: &Client, headers: &HeaderMap) -> Result
         }
         Err(Failure::Overloaded) => Err(unavailable("too many passwords are waiting to be checked")),
         Err(Failure::Invalid(why)) => {
-            client.shared.log_failed_authentication(client.address, &why);
+            let user = existing_user(client, sasl, header.to_str().unwrap_or_default());
+            client.shared.log_failed_user(client.address, user.as_deref(), &why);
             tokio::time::sleep(sasl.failure_delay).await;
             Err(Response::error(
                 40101,
@@ -129,6 +130,12 @@ pub(super) async fn authenticate(client: &Client, headers: &HeaderMap) -> Result
             ))
         }
     }
+}
+
+/// Returns the user that a header names, if there is such a user. Any other name could be a password in the wrong field.
+fn existing_user(client: &Client, sasl: &Sasl, header: &str) -> Option<String> {
+    let Credentials::Password { user, .. } = Credentials::parse(header)? else { return None };
+    sasl.knows(&client.shared.node.metadata.image(), &user).then_some(user)
 }
 
 impl Proof {

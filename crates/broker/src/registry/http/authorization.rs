@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use ottla_audit::{Caller, Service};
 use ottla_protocol::ApiKey;
 use ottla_registry::{Authorizer, Operation, Request, Response};
 use ottla_security::Principal;
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 
 use super::connections::Client;
 use super::exchange::unavailable;
+use crate::registry::store::auditing;
 use crate::security::opa::{Opa, Undecided};
 
 /// The API that the authorizer's log and OPA's input show. Both need one of Kafka's.
@@ -91,22 +93,46 @@ fn is_allowed(access: &Access, operation: Operation, subject: Option<&str>) -> b
     operations.iter().any(|operation| access.authorize_silently(*operation, resource))
 }
 
-/// Executes a request with the permissions of `principal`.
-pub(super) async fn execute(client: &Client, principal: Principal, request: Request) -> Response {
+/// Executes a request with the permissions of `principal`. `agent` names the client's program in the audit log.
+pub(super) async fn execute(
+    client: &Client,
+    principal: Principal,
+    agent: &str,
+    request: Request,
+) -> Response {
+    let caller = || Caller::new(Service::Registry, principal.as_str(), Some(client.address.ip()), agent);
+    let access = request.access();
+    let writer = (access == ottla_registry::Access::Write).then(caller);
+    // The request is consumed, and may be large.
+    let denial = client.shared.node.authorization.as_ref().map(|_| auditing::event(caller(), &request, 403));
+    let response = execute_as(client, principal.clone(), writer, request).await;
+    if let Some(denial) = denial.filter(|_| response.status == 403) {
+        client.shared.node.store.audit_log.record(denial);
+    }
+    response
+}
+
+async fn execute_as(
+    client: &Client,
+    principal: Principal,
+    writer: Option<Caller>,
+    request: Request,
+) -> Response {
     let store = &client.shared.node.store;
     let Some(authorization) = &client.shared.node.authorization else {
-        return store.execute(request, client.shared.unrestricted.clone()).await;
+        return store.execute(request, client.shared.unrestricted.clone(), writer).await;
     };
     let (authorizer, acls) = (authorization.authorizer.clone(), authorization.acls());
-    let access = Access { authorizer, acls, principal, host: client.host.clone(), api: API };
+    let access =
+        Access { authorizer, acls, principal, host: client.host.clone(), api: API, client_id: String::new() };
     if let Some(opa) = authorization.opa.as_ref().filter(|_| !access.is_super()) {
-        let executed = Box::pin(execute_with_opa(client, opa, &access, request)).await;
+        let executed = Box::pin(execute_with_opa(client, opa, &access, writer, request)).await;
         return executed.unwrap_or_else(|why| {
             unavailable(&format!("Open Policy Agent could not authorize the request: {why}"))
         });
     }
     let permissions = Permissions::of(access, 1);
-    let response = store.execute(request, permissions.clone()).await;
+    let response = store.execute(request, permissions.clone(), writer).await;
     permissions.audit(&response);
     response
 }
@@ -117,6 +143,7 @@ async fn execute_with_opa(
     client: &Client,
     opa: &Arc<Opa>,
     access: &Access,
+    writer: Option<Caller>,
     request: Request,
 ) -> Result<Response, Undecided> {
     let mut info = RequestInfo::new(access.principal.clone(), API, 0);
@@ -131,7 +158,8 @@ async fn execute_with_opa(
         // Outside its attempt, the clone denies what is not decided.
         let access = decisions.settle(0, Access::clone).await?;
         let permissions = Permissions::of(access, MAX_DENIALS);
-        let response = client.shared.node.store.execute(request.clone(), permissions.clone()).await;
+        let response =
+            client.shared.node.store.execute(request.clone(), permissions.clone(), writer.clone()).await;
         // A write that was not rejected may have taken effect, so it must not run again.
         let is_final = match request.access() {
             ottla_registry::Access::Write => !(400..500).contains(&response.status),

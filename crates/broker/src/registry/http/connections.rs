@@ -108,6 +108,15 @@ impl Shared {
     }
 
     pub(super) fn log_failed_authentication(&self, address: SocketAddr, why: &str) {
+        self.log_failed_user(address, None, why);
+    }
+
+    /// Pass only the name of a user that exists.
+    pub(super) fn log_failed_user(&self, address: SocketAddr, user: Option<&str>, why: &str) {
+        let principal = user.map(|user| format!("User:{user}")).unwrap_or_default();
+        let caller =
+            ottla_audit::Caller::new(ottla_audit::Service::Registry, &principal, Some(address.ip()), "");
+        self.node.store.audit_log.record(ottla_audit::Event::failed_logon(caller, why));
         if let Some(suppressed) = self.node.lines.spend(wall_ms()) {
             let (host, port, why) = (address.ip().to_canonical(), address.port(), sanitize(why));
             info!("[SchemaRegistry] Failed authentication with /{host} (port {port}) ({why}){suppressed}");

@@ -116,7 +116,8 @@ async fn process(
         parsed.ok_or_else(|| unavailable("too many large requests are waiting"))??
     };
     *access = request.access();
-    Ok(authorization::execute(client, principal, request).await)
+    let agent = head.headers.get(hyper::header::USER_AGENT).and_then(|value| value.to_str().ok());
+    Ok(authorization::execute(client, principal, agent.unwrap_or_default(), request).await)
 }
 
 fn parse(head: &Parts, body: &[u8]) -> Result<Request, Response> {

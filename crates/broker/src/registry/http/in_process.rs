@@ -70,5 +70,11 @@ async fn execute(
             .ok_or_else(|| unavailable("too many large requests are waiting"))??
     };
     let client = Client::new(shared, SocketAddr::new(address, 0), Principal::anonymous());
-    Ok(authorization::execute(&client, principal.unwrap_or_else(Principal::anonymous), request).await)
+    Ok(authorization::execute(
+        &client,
+        principal.unwrap_or_else(Principal::anonymous),
+        "ottla-console",
+        request,
+    )
+    .await)
 }

@@ -23,6 +23,16 @@ pub(super) struct Prepared {
     /// `None` if there are no records.
     pub(super) proposal: Option<Proposal>,
     pub(super) batch: Bytes,
+    /// The response to a read of what the records replace, or nothing.
+    pub(super) before: Bytes,
+}
+
+struct Unrestricted;
+
+impl Authorizer for Unrestricted {
+    fn allows(&self, _: ottla_registry::Operation, _: Option<&str>) -> bool {
+        true
+    }
 }
 
 impl LocalCopy {
@@ -31,7 +41,12 @@ impl LocalCopy {
     }
 
     pub(super) fn prepare(&self, request: &Request, authorizer: &dyn Authorizer) -> Prepared {
-        self.encode(self.registry.decide(request, authorizer, wall_ms()))
+        let mut prepared = self.encode(self.registry.decide(request, authorizer, wall_ms()));
+        if let Some(read) = prepared.proposal.and_then(|_| request.reading_back()) {
+            let before = self.registry.decide(&read, &Unrestricted, wall_ms()).response;
+            prepared.before = if before.status == 200 { before.body } else { Bytes::new() };
+        }
+        prepared
     }
 
     pub(super) fn prepare_repair(&self) -> Prepared {
@@ -42,7 +57,12 @@ impl LocalCopy {
         let now_ms = wall_ms();
         let proposal = Proposal::of(&decision, self.position);
         if proposal.is_none() {
-            return Prepared { response: decision.response, proposal, batch: Bytes::new() };
+            return Prepared {
+                response: decision.response,
+                proposal,
+                batch: Bytes::new(),
+                before: Bytes::new(),
+            };
         }
         let records = decision.records.iter();
         let size: usize = records.map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len)).sum();
@@ -55,7 +75,7 @@ impl LocalCopy {
         let mut batch = builder.build();
         AppendCondition { end_offset: self.position.offset, last_epoch: self.position.leader_epoch }
             .write(&mut batch);
-        Prepared { response: decision.response, proposal, batch: batch.into() }
+        Prepared { response: decision.response, proposal, batch: batch.into(), before: Bytes::new() }
     }
 
     /// Applies the complete batches of a Fetch response, each one entirely or not at all.

@@ -181,11 +181,15 @@ impl Driver {
             Effect::ServeStale(request) => self.end_read(request, Ok(Freshness::Stale)),
             Effect::Respond(request) => {
                 if let Some(write) = self.writes.remove(&request) {
+                    self.store.audit(write.admitted.as_deref(), &write.prepared, true);
                     drop(write.done.send(Ok(write.prepared.response)));
                 }
             }
             Effect::Fail(request, failure) => match self.writes.remove(&request) {
-                Some(write) => drop(write.done.send(Err(failure))),
+                Some(write) => {
+                    self.store.audit(write.admitted.as_deref(), &write.prepared, false);
+                    drop(write.done.send(Err(failure)));
+                }
                 None => self.end_read(request, Err(failure)),
             },
             Effect::Halt(why) => {

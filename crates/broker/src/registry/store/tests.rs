@@ -123,7 +123,7 @@ impl Cluster {
     fn send(&self, node: usize, method: &str, target: &str, body: &Value) -> (u16, Value) {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let request = Request::parse(method, target, Some("application/json"), body.as_bytes()).unwrap();
-        let response = self.runtime.block_on(self.store(node).execute(request, Arc::new(Anyone)));
+        let response = self.runtime.block_on(self.store(node).execute(request, Arc::new(Anyone), None));
         (response.status, serde_json::from_slice(&response.body).unwrap())
     }
 

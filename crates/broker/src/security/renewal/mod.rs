@@ -118,6 +118,7 @@ impl SecurityConfig {
             sasl: Some(sasl),
             client: Vec::new(),
             browser_tls: self.browser_tls.clone(),
+            lifetimes: Vec::new(),
         }
     }
 

@@ -31,6 +31,8 @@ keys! {
     Long "metrics.sample.window.ms" = "30000", AtLeast(1.0), Low, ReadOnly,
         NoEffect("metrics are counters and histograms, not sampled windows"),
         "Length in ms of a sample window for rate and average metrics.";
+    Boolean internal "ottla.audit.enable" = "true", Any, Medium, ReadOnly, Served,
+        "Not in Kafka. Record the administrative changes, failed authentications and denied requests that this node receives in the topic __ottla_audit.";
     String internal "ottla.metrics.names" = "strimzi", OneOf(&["strimzi", "confluent", "strimzi-reporter"]), Low, ReadOnly, Served,
         "Not in Kafka. The spelling of Kafka's metric names in /metrics: that of Strimzi's JMX exporter rules, of Confluent's, or of the Strimzi Metrics Reporter.";
     List internal "ottla.ops.hosts" = "", ANY_LIST, Low, ReadOnly, Served,

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::image::config::ConfigResource;
+use ottla_base::AUDIT_TOPIC;
 use ottla_base::sort::CollectBTree;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::delete_topics_request::DeleteTopicsRequest;
@@ -26,6 +28,20 @@ struct Deletions<'a> {
     quota: MutationQuota<'a>,
 }
 
+/// Keeps a script that deletes all topics from erasing the record of it. A topic without a leader may have to be replaced.
+fn check_unneeded_by_audit(view: &View<'_>, topic: &Topic) -> Result<(), ApiError> {
+    if &*topic.name != AUDIT_TOPIC
+        || !topic.partition(0).is_some_and(|partition| partition.has_leader())
+        || view.image.configs.get(&ConfigResource::topic(AUDIT_TOPIC), "retention.ms") == Some("0")
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "Cannot delete {AUDIT_TOPIC}, which is the audit log. To give up its events, set its retention.ms to 0 first."
+    );
+    Err(ApiError::new(ErrorCode::PolicyViolation, message))
+}
+
 impl Deletions<'_> {
     fn reject(&mut self, name: Option<&str>, topic_id: Uuid, error: ApiError) {
         self.results.push(DeletableTopicResult {
@@ -38,7 +54,8 @@ impl Deletions<'_> {
 
     fn delete(&mut self, view: &View<'_>, topic: &Topic) {
         let (name, topic_id) = (&*topic.name, topic.id);
-        let allowed = view.check_unneeded_by_tiering(name, "delete");
+        let allowed = check_unneeded_by_audit(view, topic)
+            .and_then(|()| view.check_unneeded_by_tiering(name, "delete"));
         let allowed = allowed.and_then(|()| view.check_unneeded_by_registry(name, "delete"));
         if let Err(error) = allowed.and_then(|()| charge_quota(self.quota, topic.partitions.len())) {
             return self.reject(Some(name), topic_id, error);

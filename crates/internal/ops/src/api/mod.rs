@@ -1,5 +1,6 @@
 //! The JSON API, with one module per resource. The console gets all its data from here.
 
+mod audit;
 mod authorized;
 mod call;
 mod clients;
@@ -18,6 +19,7 @@ mod schemas;
 mod security;
 mod session;
 mod topics;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -48,7 +50,9 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         groups::routes,
         nodes::routes,
         clients::routes,
+        usage::routes,
         security::routes,
+        audit::routes,
     ];
     resources.into_iter().flat_map(|routes| routes()).collect()
 });

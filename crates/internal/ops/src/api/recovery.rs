@@ -37,7 +37,7 @@ struct BackupRow {
     name: String,
     /// The age of the last restore point. Null before the first.
     point_age_ms: Option<i64>,
-    /// Whether there has been no restore point for five minutes.
+    /// Whether there has been no restore point for five minutes, or a scheduled run is missing.
     is_overdue: bool,
     /// The number of times that retention or DeleteRecords has overtaken the backup.
     gaps: u64,

@@ -63,7 +63,7 @@ impl Input {
 /// One method of one path.
 pub(crate) struct Route {
     /// The path, with parameters in braces.
-    pub(super) path: &'static str,
+    pub(crate) path: &'static str,
     pub(super) summary: &'static str,
     pub(crate) kind: RouteKind,
     pub(crate) timeout: Duration,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_admin::backups::GROUP_PREFIX;
 use ottla_admin::{Admin, GroupDescription, GroupType, TopicIndex};
 use ottla_base::sort::{CollectBTree, StableSort};
 use ottla_client::{Cluster, TaskSet, TopicPartition};
@@ -53,6 +54,15 @@ pub(super) async fn collect(
     let mut listing = list_groups(&cluster, &known, purpose).await;
     listing.is_complete &= !leaderless.iter().any(|at| &*at.topic == "__consumer_offsets");
     let mut snapshot = previous.map_or_else(|| OffsetSnapshot::new(Instant::now()), Arc::unwrap_or_clone);
+    let backups: Vec<String> =
+        listing.groups.keys().filter(|id| id.starts_with(GROUP_PREFIX)).cloned().collect();
+    // A report that cannot be read now is kept, because a series that vanishes resets its alert.
+    if purpose == Purpose::Metrics
+        && listing.is_complete
+        && let Some(backups) = response(admin.describe_backups_in(backups)).await
+    {
+        snapshot.backups = backups;
+    }
     snapshot.update_groups(listing, Instant::now());
 
     // The end offsets are read after the groups' offsets, so that no group appears to be ahead.
@@ -124,6 +134,7 @@ async fn coordinated(cluster: &Cluster, node: i32, known: &TopicIndex, purpose: 
     listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
     // Sorted, so that the same groups are omitted each time.
     listed.stable_sort_by(|a, b| a.group_id.cmp(&b.group_id));
+    listed.stable_sort_by_key(|group| !group.group_id.starts_with(GROUP_PREFIX));
     listed.truncate(if purpose == Purpose::Metrics { MAX_GROUPS } else { MAX_CONSOLE_GROUPS });
     let mut groups: Groups = (listed.into_iter())
         .map(|it| {

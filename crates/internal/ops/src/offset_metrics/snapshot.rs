@@ -153,6 +153,8 @@ pub(crate) struct OffsetSnapshot {
     partitions: BTreeMap<TopicPartition, Partition>,
     /// Whether `partitions` covers the cluster, rather than only the partitions that groups consume.
     has_all_partitions: bool,
+    /// The last reports of the backups.
+    pub(super) backups: Vec<ottla_status::recovery::BackupStatus>,
     groups: BTreeMap<String, Group>,
     left_out: usize,
 }
@@ -160,7 +162,15 @@ pub(crate) struct OffsetSnapshot {
 impl OffsetSnapshot {
     pub(super) fn new(at: Instant) -> OffsetSnapshot {
         let (partitions, groups) = (BTreeMap::new(), BTreeMap::new());
-        OffsetSnapshot { at, at_ms: 0, partitions, has_all_partitions: false, groups, left_out: 0 }
+        OffsetSnapshot {
+            at,
+            at_ms: 0,
+            partitions,
+            has_all_partitions: false,
+            groups,
+            left_out: 0,
+            backups: Vec::new(),
+        }
     }
 
     /// Applies a listing. Call [`OffsetSnapshot::update_partitions`] afterwards.
@@ -373,6 +383,7 @@ impl OffsetSnapshot {
             gauge(family, &[("consumergroup", id)], members as f64);
         }
         self.emit_positions(gauge);
+        self.emit_backups(gauge);
         let help = "Groups omitted from the metrics because there are too many or their IDs are too long.";
         gauge(("ottla_metrics_groups_without_figures", help), &[], self.left_out as f64);
         let positions =
@@ -381,6 +392,23 @@ impl OffsetSnapshot {
         let help = "Age of the oldest offset in the metrics. It grows while a broker does not respond.";
         let age = oldest.unwrap_or(self.at).elapsed().as_secs();
         gauge(("ottla_metrics_groups_age_seconds", help), &[], age as f64);
+    }
+
+    /// A scheduled backup has no process to scrape between its runs.
+    fn emit_backups(&self, gauge: &mut Gauge<'_>) {
+        const AGE: Family = (
+            "ottla_cluster_backup_point_age_seconds",
+            "The age of the last restore point that a backup has reported.",
+        );
+        const OVERDUE: Family =
+            ("ottla_cluster_backup_overdue", "1 if a backup has stopped, or has missed a scheduled run.");
+        for (backup, age_ms) in self.backups.iter().filter_map(|it| Some((it, it.point_age_ms(self.at_ms)?)))
+        {
+            gauge(AGE, &[("backup", &backup.name)], (age_ms / 1000) as f64);
+        }
+        for backup in &self.backups {
+            gauge(OVERDUE, &[("backup", &backup.name)], backup.is_overdue(self.at_ms).into());
+        }
     }
 
     fn emit_partitions(&self, gauge: &mut Gauge<'_>) {

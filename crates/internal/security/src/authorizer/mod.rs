@@ -109,7 +109,9 @@ impl<'a> Resource<'a> {
         }
     }
 
-    fn name(self) -> &'a str {
+    /// Returns the name that ACLs match.
+    #[must_use]
+    pub fn name(self) -> &'a str {
         match self {
             Resource::Topic(name)
             | Resource::Group(name)
@@ -208,6 +210,9 @@ pub fn acl_host(address: IpAddr) -> String {
 /// A callback that writes one line to the authorizer log.
 pub type Audit = Box<dyn Fn(fmt::Arguments<'_>) + Send + Sync>;
 
+/// A callback that gets each denial which fails a request.
+pub type DenialObserver = Box<dyn Fn(&Access, Operation, Resource<'_>) + Send + Sync>;
+
 /// The authorizer's configuration.
 pub struct Authorizer {
     /// `super.users`.
@@ -218,6 +223,8 @@ pub struct Authorizer {
     pub audit: Audit,
     /// Logs allowed operations, if set.
     pub audit_allowed: Option<Audit>,
+    /// Gets the denials that are logged, if set.
+    pub on_denial: Option<DenialObserver>,
 }
 
 /// The authorization context of one request: its principal and host, and a snapshot of the ACLs. Cheap to
@@ -234,6 +241,8 @@ pub struct Access {
     pub host: Arc<str>,
     /// The request's API. Used only in the authorizer log.
     pub api: ApiKey,
+    /// The request's client ID, for [`Authorizer::on_denial`].
+    pub client_id: String,
 }
 
 impl Access {
@@ -292,6 +301,11 @@ impl Access {
         denial_log: Option<&Audit>,
         rule: fmt::Arguments<'_>,
     ) {
+        if let Some(observe) =
+            self.authorizer.on_denial.as_ref().filter(|_| !is_allowed && denial_log.is_some())
+        {
+            observe(self, operation, on);
+        }
         let (audit, outcome) = if is_allowed {
             (self.authorizer.audit_allowed.as_ref(), "Allowed")
         } else {

@@ -44,6 +44,7 @@ fn access(user: &str, acls: Acls) -> Access {
     let authorizer = Authorizer {
         super_users: SuperUsers::parse("User:admin").unwrap(),
         allows_without_entries: false,
+        on_denial: None,
         audit_allowed: None,
         audit: Box::new(|_| ()),
     };
@@ -52,6 +53,7 @@ fn access(user: &str, acls: Acls) -> Access {
         acls: Arc::new(acls),
         principal: Principal::user(user),
         host: "10.0.0.1".into(),
+        client_id: String::new(),
         api: ApiKey::Metadata,
     }
 }

@@ -3,6 +3,7 @@
 mod check;
 mod crl;
 mod host;
+mod lifetime;
 mod name_constraints;
 mod own;
 mod path;
@@ -24,6 +25,7 @@ use rustls::{ClientConfig, NamedGroup, ServerConfig, SupportedProtocolVersion, v
 use crate::certificate::Certificate;
 use crate::stores::{KeyStore, Settings, StoreError, TrustStore};
 pub use check::{Peers, Report, check_listener, check_validity, handshake_with_itself};
+pub use lifetime::{Lifetime, lifetimes};
 use own::OwnKeys;
 use revocation::RevocationLists;
 pub use revocation::{

@@ -3,6 +3,7 @@
 //! Unlike Kafka's tools, they have short names and `-o json`. The exit status is 0 on success, 1 on an error
 //! and 2 on a usage error. They are found only by their bare name; `kafka-NAME` always means Kafka's tool.
 
+mod audit;
 #[cfg_attr(not(feature = "tiered-storage"), allow(dead_code))]
 mod backup;
 mod cat;
@@ -20,8 +21,10 @@ mod outcomes;
 mod quorum;
 mod rebalance;
 mod schema;
+mod state;
 mod status;
 pub mod tier;
+mod top;
 mod topic;
 
 pub(crate) use handbook::OWN;
@@ -41,6 +44,10 @@ use crate::Tool;
 #[must_use]
 pub fn find(name: &str) -> Option<Tool> {
     let tool: Tool = match name {
+        "apply" => |args| run("apply", args, state::apply),
+        "audit" => |args| run("audit", args, audit::run),
+        "export" => |args| run("export", args, state::export),
+        "top" => |args| run("top", args, top::run),
         "backup" => |args| run("backup", args, backup::backup),
         "check" => |args| run("check", args, damage::check),
         "completion" => |args| run("completion", args, handbook::completion),
@@ -130,7 +137,8 @@ fn run<P: clap::Parser>(name: &str, args: &[OsString], command: fn(P) -> ExitCod
 
 /// Parses a command line with clap. After printing help or a usage error, returns the exit status as `Err`.
 ///
-/// Commands that connect to a cluster also accept `--command-config`, like Kafka's tools.
+/// Commands that connect to a cluster also accept `--command-config`, like Kafka's tools. That file's `bootstrap.servers` is the
+/// default of `--bootstrap`.
 fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P, ExitCode> {
     let name = OsString::from(format!("ottla {name}"));
     let mut command = P::command();
@@ -140,23 +148,41 @@ fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P, ExitCode> 
         let help = "Client properties file, for a cluster that requires TLS or SASL authentication";
         command = command.arg(file.env("OTTLA_COMMAND_CONFIG").help(help));
     }
-    let parsed = command.try_get_matches_from_mut(std::iter::once(&name).chain(args)).and_then(|matches| {
-        let file = if connects { command_config_file(&matches) } else { None };
-        Ok((P::from_arg_matches(&matches)?, file))
-    });
-    let (parsed, file) = parsed.map_err(|error| {
-        let error = error.format(&mut command);
-        let _ = error.print();
-        if error.use_stderr() { ExitCode::from(2) } else { ExitCode::SUCCESS }
+    let read = |mut command: clap::Command| {
+        let parsed =
+            command.try_get_matches_from_mut(std::iter::once(&name).chain(args)).and_then(|matches| {
+                let file = if connects { command_config_file(&matches) } else { None };
+                Ok((P::from_arg_matches(&matches)?, file))
+            });
+        parsed.map_err(|error| {
+            let error = error.format(&mut command);
+            let _ = error.print();
+            if error.use_stderr() { ExitCode::from(2) } else { ExitCode::SUCCESS }
+        })
+    };
+    let (parsed, file) = read(command.clone())?;
+    let Some(file) = file else { return Ok(parsed) };
+    let properties = ottla_cli::runtime::properties(Some(&file)).map_err(|stop| {
+        eprintln!("{}", stop.err);
+        ExitCode::from(1)
     })?;
-    if let Some(file) = file {
-        let read = ottla_cli::runtime::properties(Some(&file)).map_err(|stop| {
-            eprintln!("{}", stop.err);
-            ExitCode::from(1)
-        })?;
-        let _ = (BASE_PROPERTIES.set(read), COMMAND_CONFIG_FILE.set(file));
+    let _ = COMMAND_CONFIG_FILE.set(file);
+    match BASE_PROPERTIES
+        .get_or_init(|| properties)
+        .get("bootstrap.servers")
+        .filter(|servers| !servers.is_empty())
+    {
+        Some(servers) => Ok(read(with_default_bootstrap(command, servers))?.0),
+        None => Ok(parsed),
     }
-    Ok(parsed)
+}
+
+fn with_default_bootstrap(command: clap::Command, servers: &'static str) -> clap::Command {
+    let has_default =
+        |arg: &clap::Arg| arg.get_long() == Some("bootstrap") && !arg.get_default_values().is_empty();
+    command
+        .mut_args(|arg| if has_default(&arg) { arg.default_value(servers) } else { arg })
+        .mut_subcommands(|subcommand| with_default_bootstrap(subcommand, servers))
 }
 
 /// Returns whether the command or one of its subcommands takes `--bootstrap`.
@@ -184,16 +210,51 @@ pub(crate) async fn join_with(bootstrap: &str, properties: &Properties) -> Resul
 /// Formats a connection failure with a suggested next step.
 fn unreachable(bootstrap: &str, error: &ClusterError) -> String {
     let waits = error.attempts().iter().any(|(_, why)| matches!(why, ConnectError::NotYet { .. }));
+    let has_failed = |test: fn(&ConnectError) -> bool| error.attempts().iter().any(|(_, why)| test(why));
+    let is_absent = |why: &ConnectError| {
+        matches!(
+            why,
+            ConnectError::Refused { .. } | ConnectError::Unresolved { .. } | ConnectError::Timeout { .. }
+        )
+    };
     let next = match error {
         ClusterError::BadBootstrap(_) => {
             "-b takes a comma-separated list of HOST:PORT, as in -b kafka1:9092,kafka2:9092".to_owned()
         }
         _ if waits => "start the missing controllers, unless the message names another cause".to_owned(),
+        _ if has_failed(|why| why.authentication_error().is_some()) => {
+            "the cluster is running; check the user, the password, sasl.mechanism and the trust store in the file of --command-config".to_owned()
+        }
+        _ if !error.attempts().iter().all(|(_, why)| is_absent(why)) => format!(
+            "a server accepts connections at {bootstrap}; if it needs TLS or SASL, give --command-config a file with the right security.protocol"
+        ),
+        _ if COMMAND_CONFIG_FILE.get().is_some() => {
+            format!("is the cluster up? Check its nodes, or give its address with -b (tried: {bootstrap})")
+        }
         _ => format!(
             "is the cluster up? Start one with ottla dev, or give its address with -b (tried: {bootstrap})"
         ),
     };
     format!("{error}\n    next: {next}")
+}
+
+/// Reads a text file in UTF-8, or in UTF-16 with a byte order mark.
+fn read_text(path: &std::path::Path) -> Result<String, String> {
+    let name = path.display().to_string();
+    decode_text(&name, std::fs::File::open(path).map_err(|error| format!("{name}: {error}"))?)
+}
+
+fn decode_text(name: &str, input: impl io::Read) -> Result<String, String> {
+    const MAX_BYTES: u64 = 64 << 20;
+    let mut bytes = Vec::new();
+    if io::Read::read_to_end(&mut input.take(MAX_BYTES), &mut bytes)
+        .map_err(|error| format!("{name}: {error}"))? as u64
+        == MAX_BYTES
+    {
+        return Err(format!("{name}: it must be smaller than 64 MiB"));
+    }
+    let text = ottla_config::text::decode(&bytes);
+    Ok(text.map_err(|error| format!("{name}: line {}: {}", error.line(), error.advice(name)))?.into_owned())
 }
 
 /// Asks on the terminal whether to make the change that was just printed. Fails unless the answer is yes.

@@ -4,7 +4,8 @@ use ottla_cli::runtime::ToolException;
 use ottla_pattern::JavaPattern;
 
 /// Kafka's internal topics.
-const INTERNAL: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];
+const INTERNAL: [&str; 4] =
+    ["__consumer_offsets", "__share_group_state", "__transaction_state", ottla_base::AUDIT_TOPIC];
 
 /// A pattern, or several separated by commas; a topic must match one as a whole.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@
 //! `FileConfigProvider`.
 
 mod admin;
-mod certificates;
+
 mod clients;
 
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -16,12 +16,18 @@ use std::path::{Path, PathBuf};
 use ottla_base::uuid_text;
 use ottla_config::Properties;
 use ottla_local_cluster::Topology;
+use ottla_tools::native::config::certificates::Authority;
 
 pub(super) use admin::Admin;
 
 /// The subdirectory of the data directory that holds the secrets.
 pub(super) const DIR: &str = "secrets";
 const PASSWORDS: &str = "users.properties";
+/// The CA's certificate, which clients trust, and its key, for issuing more certificates.
+const AUTHORITY: &str = "ca.pem";
+const AUTHORITY_KEY: &str = "ca.key";
+/// The key and the certificate that all nodes share.
+const NODE: &str = "node.pem";
 const LISTENER: &str = "SECURE";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
@@ -59,7 +65,13 @@ impl Secrets {
         if is_new {
             let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
             made.map_err(|error| format!("cannot create {shown}: {error}"))?;
-            certificates::make(&dir)?;
+            let authority = Authority::generate("Ottla dev authority")?;
+            write(&dir.join(AUTHORITY), &authority.certificates)?;
+            write(&dir.join(AUTHORITY_KEY), &authority.key)?;
+            write(
+                &dir.join(NODE),
+                &authority.issue("localhost", &["localhost", "127.0.0.1", "::1"], 3_650)?,
+            )?;
             let line = |user: &&str| format!("{user}={}\n", uuid_text::encode(&uuid_text::random()));
             write(&dir.join(PASSWORDS), &USERS.iter().map(line).collect::<String>())?;
         }
@@ -70,7 +82,7 @@ impl Secrets {
         Ok(Secrets { dir, passwords, is_new })
     }
 
-    fn path(&self, file: &str) -> String {
+    pub(super) fn path(&self, file: &str) -> String {
         self.dir.join(file).display().to_string()
     }
 
@@ -100,9 +112,9 @@ impl Secrets {
             ("listener.name.secure.plain.sasl.jaas.config", users(&USERS)),
             ("listener.name.controller.plain.sasl.jaas.config", users(&USERS[..1])),
             ("ssl.keystore.type", "PEM".to_owned()),
-            ("ssl.keystore.location", self.path(certificates::NODE)),
+            ("ssl.keystore.location", self.path(NODE)),
             ("ssl.truststore.type", "PEM".to_owned()),
-            ("ssl.truststore.location", self.path(certificates::AUTHORITY)),
+            ("ssl.truststore.location", self.path(AUTHORITY)),
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
             ("super.users", "User:node;User:admin".to_owned()),
         ];
@@ -113,13 +125,13 @@ impl Secrets {
 
     /// Returns an admin client that authenticates as the super user `admin`.
     pub(super) fn admin(&self) -> Admin {
-        Admin::new(&self.path(certificates::AUTHORITY), self.password("admin"))
+        Admin::new(&self.path(AUTHORITY), self.password("admin"))
     }
 
     /// Writes the client settings and example programs, and prints them.
     pub(super) fn print_banner(&self, bootstrap: &str, registry: Option<&str>) -> Result<(), String> {
         let settings = |user: &str| {
-            let authority = self.path(certificates::AUTHORITY);
+            let authority = self.path(AUTHORITY);
             let registry =
                 registry.map(|urls| clients::registry_properties(urls, &authority)).unwrap_or_default();
             clients::properties(bootstrap, &authority, (user, self.password(user))) + &registry
@@ -136,7 +148,7 @@ impl Secrets {
         outln!("Client settings for alice, ready to paste:\n");
         let known = clients::ClientSettings {
             bootstrap,
-            authority: &self.path(certificates::AUTHORITY),
+            authority: &self.path(AUTHORITY),
             user: "alice",
             password: self.password("alice"),
             topic: GREETINGS,
@@ -156,7 +168,7 @@ impl Secrets {
     /// Prints a request to the schema registry. curl prompts for the password.
     pub(super) fn print_registry_hint(&self, urls: &str) {
         outln!("The schema registry takes the users below, and a topic's subjects follow its ACLs:");
-        outln!("  curl --cacert {} -u alice {}/subjects\n", self.path(certificates::AUTHORITY), first(urls));
+        outln!("  curl --cacert {} -u alice {}/subjects\n", self.path(AUTHORITY), first(urls));
     }
 }
 

@@ -3,10 +3,12 @@
 
 mod batches;
 mod dev;
+mod dev_cluster;
 pub mod directories;
 mod frames;
 mod misuse;
 pub mod ops;
+mod platform;
 pub mod recovery;
 mod released;
 mod schema_commands;
@@ -35,6 +37,7 @@ pub const GROUPS: &[Group] = &[
     ("dev", dev::run),
     ("tier-tools", tier_tools::run),
     ("schema-commands", schema_commands::run),
+    ("platform", platform::run),
     ("recovery", recovery::run),
     ("released", released::run),
     ("directories", directories::run),

@@ -1,18 +1,15 @@
 //! `schema-commands`: `ottla schema`, `ottla produce` and `ottla consume` with the built-in registry, and the console's use of it.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::{Background, LIMIT, ops, scratch};
-use crate::process;
+use super::dev_cluster::Dev;
+use super::{LIMIT, ops};
 use crate::retry::retry;
-use crate::server::binary;
 use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
@@ -40,63 +37,7 @@ fn order(fields: &[Value]) -> String {
     json!({"type": "record", "name": "Order", "fields": fields}).to_string()
 }
 
-struct Dev {
-    process: Background,
-    dir: PathBuf,
-    ready: Value,
-    /// The client properties of a secured cluster's user.
-    login: Option<PathBuf>,
-}
-
 impl Dev {
-    fn start(name: &str, options: &[&str]) -> Result<Dev> {
-        let dir = scratch(name)?;
-        let mut command = Command::new(binary());
-        command
-            .args(["dev", "--nodes", "1", "--port", "0", "--ready", "json"])
-            .args(options)
-            .current_dir(&dir);
-        let process = Background::spawn(&mut command, dir.join("out"))?;
-        let ready = retry(LIMIT, 10, || {
-            let text = process.text();
-            let line =
-                text.lines().find(|line| line.starts_with("{\"bootstrap_servers\"")).context(text.clone())?;
-            Ok(serde_json::from_str(line)?)
-        })?;
-        Ok(Dev { process, dir, ready, login: None })
-    }
-
-    fn write(&self, name: &str, text: &str) -> Result<()> {
-        Ok(fs::write(self.dir.join(name), text)?)
-    }
-
-    /// Runs a command that must exit with `code`, and returns its standard output, followed by its errors if it fails.
-    fn run(&self, line: &str, input: &str, code: i32) -> Result<String> {
-        let text = |name: &str| self.ready[name].as_str().unwrap_or_default();
-        let mut command = Command::new(binary());
-        command
-            .args(line.split(' '))
-            .current_dir(&self.dir)
-            .env("OTTLA_BOOTSTRAP", text("bootstrap_servers"));
-        match &self.login {
-            Some(file) => command.env("OTTLA_COMMAND_CONFIG", file),
-            None => command.env("OTTLA_SCHEMA_REGISTRY", text("schema_registry_url")),
-        };
-        let output = process::fed(&mut command, input, LIMIT)?;
-        ensure!(output.status.code() == Some(code), "{line}: {}\n{}", output.status, output.tail());
-        Ok(if code == 0 { output.stdout } else { output.stdout + &output.stderr })
-    }
-
-    fn prints(&self, line: &str, code: i32, words: &[&str]) -> Result<()> {
-        let output = self.run(line, "", code)?;
-        ensure!(words.iter().all(|word| output.contains(word)), "{line} lacks one of {words:?}:\n{output}");
-        Ok(())
-    }
-
-    fn json(&self, line: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&self.run(line, "", 0)?)?)
-    }
-
     /// Registers a schema, and returns its ID.
     fn register(&self, subject: &str, file: &str, text: &str) -> Result<i32> {
         self.write(file.split(' ').next().unwrap_or(file), text)?;

@@ -191,6 +191,7 @@ impl World {
             acls: process.acls.clone(),
             principal: principal.clone(),
             host: host.clone(),
+            client_id: String::new(),
             api,
         };
         let topics: Arc<dyn Topics> = Arc::new(KnownTopics(process.image.clone()));
@@ -260,6 +261,7 @@ pub fn authorizer(everyone: bool) -> Arc<Authorizer> {
     Arc::new(Authorizer {
         super_users: SuperUsers::default(),
         allows_without_entries: everyone,
+        on_denial: None,
         audit_allowed: None,
         audit: Box::new(|_| {}),
     })

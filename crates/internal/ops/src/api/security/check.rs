@@ -116,7 +116,14 @@ pub(super) fn access(
     host: &str,
 ) -> Access {
     let (authorizer, acls) = (authorizer.clone(), acls.clone());
-    Access { authorizer, acls, principal, host: host.into(), api: ApiKey::DescribeAcls }
+    Access {
+        authorizer,
+        acls,
+        principal,
+        host: host.into(),
+        client_id: String::new(),
+        api: ApiKey::DescribeAcls,
+    }
 }
 
 /// `acls` must include all that apply to the resource.
@@ -132,6 +139,7 @@ fn decide(
             super_users: SuperUsers::default(),
             allows_without_entries: authorizer.allows_without_entries,
             audit: Box::new(|_| {}),
+            on_denial: None,
             audit_allowed: None,
         }),
     };
@@ -190,6 +198,7 @@ pub(super) mod tests {
             super_users: SuperUsers::parse("User:root").expect("a principal"),
             allows_without_entries,
             audit: Box::new(|line| panic!("logged {line}")),
+            on_denial: None,
             audit_allowed: Some(Box::new(|line| panic!("logged {line}"))),
         })
     }

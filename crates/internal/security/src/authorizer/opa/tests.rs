@@ -25,6 +25,7 @@ fn open(user: &str) -> Access {
         super_users: SuperUsers::parse("User:admin").unwrap(),
         allows_without_entries: true,
         audit: Box::new(|_| ()),
+        on_denial: None,
         audit_allowed: None,
     };
     Access { authorizer: Arc::new(authorizer), ..test_access(user, &[(3, "*", 2, "*")]) }

@@ -139,6 +139,9 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
     (options.schemas_topic, options.key) = (arguments.schemas_topic.clone(), key);
     (options.allow_unconditional_writes, options.no_acls) =
         (arguments.allow_unconditional_writes, arguments.no_acls);
+    if let Some(interval_ms) = arguments.interval {
+        options.interval = std::time::Duration::from_millis(interval_ms.unsigned_abs());
+    }
     let log = |line: &str| eprintln!("{} {}", format_time(now_ms()), plain(line));
     let monitor = Monitor::new(&arguments.name, log).map_err(|error| error.to_string())?;
     if let Some(address) = &arguments.metrics_address {

@@ -112,6 +112,9 @@ struct RunOptions {
     /// Stop at the first new restore point. Exits with status 1 if that lacks a topic, records, share groups or the ACLs.
     #[arg(long)]
     once: bool,
+    /// How often --once is scheduled, as in 1h or 7d. The brokers report the backup as overdue when a run is missing [default: 1d].
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms, requires = "once")]
+    interval: Option<i64>,
     /// Copy no ACLs and no SCRAM users. A restore then needs --no-acls too.
     #[arg(long)]
     no_acls: bool,
@@ -209,7 +212,7 @@ Examples:
   ottla restore --from s3://backups/prod --at 2026-03-01T09:30:00Z --offsets-only --groups billing --yes";
 
 /// Parses a number with a unit. A bare number is rejected, because a wrong guess at its unit would delete data.
-fn duration_ms(text: &str) -> Result<i64, String> {
+pub(super) fn duration_ms(text: &str) -> Result<i64, String> {
     const UNITS: [(&str, i64); 6] =
         [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000)];
     let parse =
@@ -220,7 +223,7 @@ fn duration_ms(text: &str) -> Result<i64, String> {
         .ok_or_else(|| "expected a whole number with ms, s, m, h, d or w, as in 30d".to_owned())
 }
 
-fn time_ms(text: &str) -> Result<i64, String> {
+pub(super) fn time_ms(text: &str) -> Result<i64, String> {
     let time = OffsetDateTime::parse(text, &Rfc3339);
     let time = time.map_err(|_| "expected a time with a zone, as in 2026-03-01T09:30:00Z".to_owned())?;
     Ok(time.unix_timestamp() * 1_000 + i64::from(time.millisecond()))

@@ -24,7 +24,9 @@ use crate::consumer_groups::server;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 22] = [
+pub(crate) const OWN: [&str; 26] = [
+    "apply",
+    "audit",
     "backup",
     "check",
     "completion",
@@ -33,6 +35,7 @@ pub(crate) const OWN: [&str; 22] = [
     "debug",
     "dev",
     "doctor",
+    "export",
     "group",
     "health",
     "man",
@@ -46,6 +49,7 @@ pub(crate) const OWN: [&str; 22] = [
     "schema",
     "status",
     "tier",
+    "top",
     "topic",
 ];
 

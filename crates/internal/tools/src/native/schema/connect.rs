@@ -1,7 +1,9 @@
 //! Finds the schema registry and its credentials, in the options and in the keys of Confluent's clients.
 
 use ottla_admin::registry::{Credentials, RegistryClient, RegistryError, SettingNames};
-use ottla_client::Properties;
+use ottla_admin::{Admin, ConfigResourceType};
+use ottla_client::{Cluster, Properties};
+use ottla_config::endpoint::{HostPort, host_port};
 use ottla_security::jaas;
 use serde::de::IgnoredAny;
 
@@ -22,6 +24,38 @@ pub(in super::super) struct RegistryOption {
 }
 
 impl RegistryOption {
+    /// Returns a client of the given registry, or else of the one that a broker serves, or `None` if there is neither. The default port of
+    /// this machine could be another cluster's.
+    pub(in super::super) async fn connect_to_own(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<Option<RegistryClient>, String> {
+        const LISTENER: &str = "ottla.schema.registry.listener";
+        let properties = cluster.properties();
+        if self.registry.is_some() || properties.get("schema.registry.url").is_some() {
+            return self.connect(properties).await.map(Some);
+        }
+        for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
+            let entries = Admin::new(cluster)
+                .describe_configs(ConfigResourceType::Broker, &node.id.to_string(), Some(&[LISTENER]))
+                .await;
+            let entries = entries.map_err(|error| {
+                format!("failed to find the schema registry: {error}\n    next: name it with --registry")
+            })?;
+            if let Some(at) = entries.into_iter().find_map(|it| HostPort::parse(&it.value?).ok()) {
+                let is_encrypted =
+                    properties.get("security.protocol").is_some_and(|it| it.to_uppercase().ends_with("SSL"));
+                let registry = Some(format!(
+                    "{}://{}",
+                    if is_encrypted { "https" } else { "http" },
+                    host_port(&node.host, at.port)
+                ));
+                return RegistryOption { registry }.connect(properties).await.map(Some);
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns a client for the first of the URLs that responds.
     pub(in super::super) async fn connect(&self, properties: &Properties) -> Result<RegistryClient, String> {
         let urls = self.registry.as_deref().or(properties.get("schema.registry.url")).unwrap_or(DEFAULT_URL);

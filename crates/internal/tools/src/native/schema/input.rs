@@ -50,7 +50,7 @@ impl fmt::Display for Selector {
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum SchemaType {
+pub(in super::super) enum SchemaType {
     Avro,
     Protobuf,
     Json,
@@ -58,13 +58,13 @@ enum SchemaType {
 
 // A `///` comment here would replace the help text of the whole command.
 #[derive(Debug, clap::Args)]
-pub(super) struct FileOptions {
+pub(in super::super) struct FileOptions {
     /// The file's format. By default .avsc is Avro, .proto is Protobuf, and .json is JSON Schema.
     #[arg(long = "type", value_name = "FORMAT", ignore_case = true)]
-    format: Option<SchemaType>,
+    pub(in super::super) format: Option<SchemaType>,
     /// A schema that the file imports. NAME is the Avro type name, Protobuf import path or JSON Schema $ref.
     #[arg(long = "reference", value_name = "NAME=SUBJECT:VERSION", value_parser = reference)]
-    references: Vec<Reference>,
+    pub(in super::super) references: Vec<Reference>,
 }
 
 fn reference(text: &str) -> Result<Reference, String> {
@@ -76,11 +76,8 @@ fn reference(text: &str) -> Result<Reference, String> {
 
 impl FileOptions {
     /// Reads a schema file in UTF-8, or in UTF-16 with a byte order mark, with any line endings.
-    pub(super) fn read(&self, path: &Path) -> Result<SchemaSource, String> {
-        let name = path.display().to_string();
-        let bytes = std::fs::read(path).map_err(|error| format!("{name}: {error}"))?;
-        let text = ottla_config::text::decode(&bytes);
-        let text = text.map_err(|error| format!("{name}: line {}: {}", error.line(), error.advice(&name)))?;
+    pub(in super::super) fn read(&self, path: &Path) -> Result<SchemaSource, String> {
+        let (name, text) = (path.display().to_string(), crate::native::read_text(path)?);
         let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         let format = match (self.format, extension.as_str()) {
             (Some(SchemaType::Avro), _) | (None, "avsc" | "avro") => Format::Avro,

@@ -24,8 +24,8 @@ use super::status::{plain, table};
 use super::{Output, OutputFormat, block_on};
 use crate::json_output;
 pub(super) use connect::RegistryOption;
-use input::FileOptions;
 pub(super) use input::Selector;
+pub(super) use input::{FileOptions, SchemaType};
 
 /// Manage Avro, Protobuf and JSON schemas in a schema registry.
 #[derive(Debug, Parser)]

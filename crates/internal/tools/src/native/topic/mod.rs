@@ -1,6 +1,6 @@
 //! `ottla topic`: lists, creates, describes, alters and deletes topics.
 
-mod place;
+pub(super) mod place;
 mod show;
 
 use std::collections::HashMap;

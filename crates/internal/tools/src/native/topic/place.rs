@@ -5,7 +5,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 
 /// Returns each partition with its new replicas. Keeps the leader and in-sync replicas first, and adds the brokers with the
 /// fewest replicas of this topic.
-pub(super) fn place(
+pub(in crate::native) fn place(
     topic: &MetadataResponseTopic,
     brokers: &[i32],
     replication_factor: usize,

@@ -19,7 +19,8 @@ pub const NEEDS: &[Need] = &[Need::Micromamba];
 const EVERYTHING: &str = "tls.secretName=tls,scram.secretName=users,removeNodes={7},rack.enabled=true,\
                           external.enabled=true,console.enabled=true,console.ingress.host=console.example.com,\
                           monitoring.podMonitor=true,monitoring.rules=true,pools.broker.replicas=1,\
-                          backup.enabled=true,backup.url=s3://b/p,backup.prune.enabled=true,backup.prune.keep=30d";
+                          backup.enabled=true,backup.url=s3://b/p,backup.prune.enabled=true,backup.prune.keep=30d,\
+                          apply.files.a\\.yaml=topics: [],apply.secretName=passwords";
 
 pub fn run(tally: &mut Tally, _: System) {
     tally.check("the output does not claim that the quorum is founded, and has no rollback Job", not_founded);
@@ -27,6 +28,7 @@ pub fn run(tally: &mut Tally, _: System) {
     tally.check("every object is in the namespace that the nodes' addresses have", namespaces);
     tally.check("every Service has the chosen IP families", ip_families);
     tally.check("only the nodes' targets have the label that OttlaClusterDown selects", target_label);
+    tally.check("a Job applies its own files, and deletes only if the values say so", apply);
     tally.check("only brokers serve the schema registry, with the security of the client listener", registry);
     tally
         .check("one backup runs with the cluster's security, and only prune has its own credentials", backup);
@@ -59,9 +61,13 @@ fn not_founded() -> Result<()> {
 fn applied_again() -> Result<()> {
     let first = render(EVERYTHING)?;
     ensure!(render(EVERYTHING)? == first, "the output differs between two runs");
-    for change in
-        ["image.tag=next", "pools.controller.replicas=5", r"config.num\.partitions=2", "removeNodes={8}"]
-    {
+    for change in [
+        "image.tag=next",
+        "pools.controller.replicas=5",
+        r"config.num\.partitions=2",
+        "removeNodes={8}",
+        "apply.prune=true",
+    ] {
         let changed = render(&format!("{EVERYTHING},{change}"))?;
         ensure!(changed != first, "{change} changes nothing");
         for (name, text) in changed.iter().filter(|(name, _)| name.starts_with("Job/")) {
@@ -107,6 +113,23 @@ fn registry() -> Result<()> {
     }
     let own = format!(r"{enabled},config.ottla\.schema\.registry\.security\.listener\.name=INTERNAL");
     ensure!(render(&own).is_err(), "config may replace the registry's security");
+    Ok(())
+}
+
+fn apply() -> Result<()> {
+    ensure!(render("apply=null")?.keys().all(|name| !name.contains("apply")), "a Job runs without files");
+    let find = |values: &str, kind: &str| {
+        let mut objects = render(&format!("{EVERYTHING},{values}"))?.into_iter();
+        objects.find(|(name, _)| name.starts_with(&format!("{kind}/kafka-apply-"))).context(kind.to_owned())
+    };
+    let ((files, _), (_, job)) = (find("apply.prune=false", "ConfigMap")?, find("apply.prune=false", "Job")?);
+    for part in
+        [files.trim_start_matches("ConfigMap/"), r#"{name: "passwords"}"#, r#"APPLY_OPTIONS, value: """#]
+    {
+        ensure!(job.contains(part), "no {part} in {job}");
+    }
+    ensure!(find("apply.prune=true", "Job")?.1.contains(r#"value: "--prune ""#), "prune is ignored");
+    ensure!(find(r"apply.files.b\.yaml=acls: []", "ConfigMap")?.0 != files, "new files keep the name");
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 mod cluster;
 mod names;
 mod node;
+mod platform;
 mod prometheus;
 mod recovery;
 mod scale;
@@ -43,6 +44,8 @@ pub fn run(tally: &mut Tally, system: System) {
     tally.check("node: disk faults and a shortage of files fire their alerts", node::run);
     tally.check("tier: its panels find data, and store faults fire their alerts", tier::run);
     tally.check("recovery: faults of a backup and a mirror fire their alerts", recovery::run);
+    tally
+        .check("platform: a certificate, a missed backup and the audit log fire their alerts", platform::run);
     tally.check("scale: scrapes of 100,000 partitions need bounded memory", scale::run);
 }
 
@@ -65,11 +68,17 @@ fn rules() -> Result<()> {
         ensure!(links.iter().any(|link| rule.contains(link)), "{name} links to no section of {GUIDE}");
         alerts.insert(name);
     }
-    let tested: BTreeSet<&str> =
-        [cluster::ALERTS, cluster::QUORUM_ALERTS, node::ALERTS, tier::ALERTS, recovery::ALERTS]
-            .concat()
-            .into_iter()
-            .collect();
+    let tested: BTreeSet<&str> = [
+        cluster::ALERTS,
+        cluster::QUORUM_ALERTS,
+        node::ALERTS,
+        tier::ALERTS,
+        recovery::ALERTS,
+        platform::ALERTS,
+    ]
+    .concat()
+    .into_iter()
+    .collect();
     ensure!(alerts == tested, "not both shipped and tested: {:?}", &alerts ^ &tested);
     Ok(())
 }
