@@ -204,7 +204,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has written audit events to its log instead of the audit topic."
           runbook_url: docs/guides/troubleshooting.md#audit-events-are-not-stored
-- name: ottla-clients
+  - name: ottla-clients
     rules:
       - alert: OttlaProduceLatencyHigh
         expr: >-
@@ -326,7 +326,7 @@ groups:
         annotations:
           summary: "The backup {{ $labels.backup }} has stopped, or has missed a scheduled run."
           runbook_url: docs/guides/troubleshooting.md#a-backup-is-overdue
-# A gap is usually found at a restart, in the first sample of a new instance, which increase() would miss.
+      # A gap is usually found at a restart, in the first sample of a new instance, which increase() would miss.
       - alert: OttlaBackupGap
         expr: >-
           max by (namespace, job, backup) (ottla_backup_gaps_total)

@@ -27,7 +27,7 @@ const MAX_PAGE_TIME: Duration = Duration::from_secs(3);
 pub struct AuditQuery {
     /// The user's name, with or without `User:`.
     pub user: Option<String>,
-    /// Text in the resource's name.
+    /// Text in the resource's name, or in the values of an ACL.
     pub resource: Option<String>,
     /// Text in the operation's name, in any case.
     pub operation: Option<String>,
@@ -58,7 +58,10 @@ impl AuditQuery {
 
     fn matches(&self, event: &AuditEvent) -> bool {
         self.user().is_none_or(|user| event.user == user)
-            && self.resource.as_ref().is_none_or(|text| event.resource.contains(text))
+            && self.resource.as_ref().is_none_or(|text| {
+                let mut values = event.before.iter().chain(&event.after);
+                event.resource.contains(text) || event.resource_type == "acl" && values.any(|it| it.contains(text))
+            })
             && self
                 .operation
                 .as_ref()

@@ -46,10 +46,15 @@ fn is_change(call: &Call<'_>) -> bool {
         // A reset looks like the commit of a consumer that assigns its own partitions. Only a consumer keeps its connection and repeats it.
         ApiKey::OffsetCommit => reset_group(call).is_some_and(|group| {
             let recorded = call.context.recorded_groups.lock();
-            client_id == "ottla-console" || recorded.len() < MAX_GROUPS && !recorded.contains(group)
+            is_tool(client_id) || recorded.len() < MAX_GROUPS && !recorded.contains(group)
         }),
         _ => true,
     }
+}
+
+/// Returns whether a client ID is that of an admin client, which may reset a group several times on one connection.
+fn is_tool(client_id: &str) -> bool {
+    client_id.starts_with("adminclient") || matches!(client_id, "ottla" | "ottla-console")
 }
 
 /// Returns the group of a commit that comes from no member, unless it is a backup's report.
@@ -104,7 +109,7 @@ impl Drop for Recorder {
             image: &self.image,
         };
         let is_commit = api == ApiKey::OffsetCommit;
-        let is_tool = ["adminclient", "ottla"].iter().any(|name| caller.client.starts_with(name));
+        
         for change in changes::describe(&exchange) {
             if is_commit && change.outcome == ottla_audit::Outcome::Success {
                 let mut recorded = call.context.recorded_groups.lock();
@@ -112,7 +117,7 @@ impl Drop for Recorder {
                 recorded.extend(reset_group(&call).filter(|_| has_room).map(str::to_owned));
             }
             let mut event = Event::new(caller.clone(), api.name(), change);
-            event.is_routine |= is_commit && !is_tool;
+            event.is_routine |= is_commit;
             call.services().audit.record(event);
         }
     }

@@ -109,8 +109,11 @@ async fn negotiate(
         return Err(HandshakeError::Failed(why.to_owned()));
     }
     let shaken = tls_handshake(tls, stream).await;
-    let mut stream =
-        shaken.map_err(|error| HandshakeError::Failed(format!("SSL handshake failed: {error}")))?;
+    let mut stream = shaken.map_err(|error| match error.kind() {
+        // A node that stops does this.
+        io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => HandshakeError::Disconnected,
+        _ => HandshakeError::Failed(format!("SSL handshake failed: {error}")),
+    })?;
     if let Some(sasl) = &rules.sasl {
         let (principal, login) = sasl_authenticate(thread, (&mut stream, ahead), sasl, peer).await?;
         return Ok((Transport::Tls(Box::new(stream.into())), principal, Some(login)));

@@ -106,7 +106,8 @@ impl Server {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:9093\n\
              controller.listener.names=CONTROLLER\n{listeners}{dirs}offsets.topic.num.partitions=2\n\
-             offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=0\n{extra}\n"
+             offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=0\n\
+             ottla.audit.enable=false\n{extra}\n"
         );
         let config = NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config;
         let config = config.with_provider_environment(Arc::new(Files));

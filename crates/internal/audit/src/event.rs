@@ -1,15 +1,19 @@
 //! An audit event, and its form in the Open Cybersecurity Schema Framework (OCSF).
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 
 use ottla_protocol::ErrorCode;
 use serde_json::{Value, json};
 
 const OCSF_VERSION: &str = "1.6.0";
 /// Clients choose names, so they are shortened.
-const MAX_TEXT_BYTES: usize = 1_000;
+const MAX_TEXT_BYTES: usize = 300;
 /// A larger event loses its values, so that it fits into a batch.
 const MAX_EVENT_BYTES: usize = 256 << 10;
+/// The same for an event that needs no permission, so that a flood cannot push the history out of the topic.
+const MAX_ROUTINE_BYTES: usize = 2 << 10;
+/// A reset of offsets is routine too, but has a value for each partition.
+const MAX_ROUTINE_SUCCESS_BYTES: usize = 16 << 10;
 
 /// The interface that received a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -238,7 +242,12 @@ impl Event {
         }
         self.add_parties(&mut event);
         let text = event.to_string();
-        if text.len() <= MAX_EVENT_BYTES {
+        let limit = match (self.is_routine, self.change.outcome) {
+            (false, _) => MAX_EVENT_BYTES,
+            (true, Outcome::Success) => MAX_ROUTINE_SUCCESS_BYTES,
+            (true, _) => MAX_ROUTINE_BYTES,
+        };
+        if text.len() <= limit || self.change.activity == Activity::Logon {
             return text;
         }
         event["resources"][0]["data"] = json!({});

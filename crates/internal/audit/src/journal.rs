@@ -1,9 +1,11 @@
 //! The events that wait to be stored, and the counts of those that repeat.
 //!
 //! The first occurrence of a routine event is queued at once. Its repetitions are counted until the window ends, and then queued as one
-//! event. Once a window has too many different events, further ones are counted by principal, and beyond that all together.
+//! event. Once a principal or a window has too many different events, further ones are counted by principal, and beyond that all together.
+//! Successes, failed logins and other failures each have their own room, so that a flood of one kind hides no event of another.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use serde_json::Value;
 
@@ -11,9 +13,10 @@ use crate::event::Occurrences;
 use crate::{Activity, Caller, Event, Origin, Outcome};
 
 const WINDOW_MS: i64 = 60_000;
-/// The most different events of a window, and the most with those that are counted by principal.
-const MAX_DISTINCT: usize = 50;
-const MAX_WITH_PRINCIPALS: usize = 70;
+/// The most different events of one kind in a window: of a principal, of all, and with those that are counted by principal.
+const MAX_OF_PRINCIPAL: usize = 20;
+const MAX_DISTINCT: usize = 100;
+const MAX_WITH_PRINCIPALS: usize = 120;
 /// An event that has waited this long is given up.
 const MAX_WAIT_MS: i64 = 30_000;
 const MAX_QUEUED_BYTES: usize = 32 << 20;
@@ -32,8 +35,17 @@ pub struct Encoded {
     pub json: String,
 }
 
-/// What repetitions have in common.
-type Key = (Caller, String, Activity, Outcome, &'static str, String);
+/// What repetitions have in common. The last part is a hash of the values of a success.
+type Key = (Caller, String, Activity, Outcome, &'static str, String, u64);
+
+/// The routine events of one kind in a window.
+#[derive(Debug, Default)]
+struct Repeats {
+    /// Each event, with the occurrences that are not queued yet.
+    events: BTreeMap<Key, Option<(Event, Occurrences)>>,
+    /// The number of different events of each principal.
+    distinct: BTreeMap<String, usize>,
+}
 
 /// A node's events on their way to the audit topic.
 #[derive(Debug)]
@@ -44,8 +56,8 @@ pub struct Journal {
     queued_bytes: usize,
     unstored: Vec<String>,
     window_start_ms: i64,
-    /// Each event of the window, with the occurrences that are not queued yet.
-    repeats: BTreeMap<Key, Option<(Event, Occurrences)>>,
+    /// By whether they are successes, and whether they are logins.
+    repeats: BTreeMap<(bool, bool), Repeats>,
 }
 
 impl Journal {
@@ -72,17 +84,21 @@ impl Journal {
         if self.repeats.is_empty() {
             self.window_start_ms = now_ms;
         }
-        if !self.repeats.contains_key(&key(&event)) {
-            if self.repeats.len() < MAX_DISTINCT {
-                self.repeats.insert(key(&event), None);
+        let kind = (event.change.outcome == Outcome::Success, event.change.activity == Activity::Logon);
+        let Repeats { events, distinct } = self.repeats.entry(kind).or_default();
+        if !events.contains_key(&key(&event)) {
+            let own = distinct.get(&event.caller.principal).copied().unwrap_or(0);
+            if own < MAX_OF_PRINCIPAL && events.len() < MAX_DISTINCT {
+                distinct.insert(event.caller.principal.clone(), own + 1);
+                events.insert(key(&event), None);
                 return self.enqueue(&event, once, now_ms);
             }
             generalize(&mut event);
-            if self.repeats.len() >= MAX_WITH_PRINCIPALS && !self.repeats.contains_key(&key(&event)) {
+            if events.len() >= MAX_WITH_PRINCIPALS && !events.contains_key(&key(&event)) {
                 event.caller.principal = format!("User:{SEVERAL}");
             }
         }
-        let counted = self.repeats.entry(key(&event)).or_default();
+        let counted = events.entry(key(&event)).or_default();
         let seen = counted.as_ref().map_or(once, |(_, seen)| Occurrences {
             count: seen.count + 1,
             last_ms: now_ms,
@@ -102,7 +118,8 @@ impl Journal {
 
     /// Queues the counts now, as before a shutdown.
     pub fn end_window(&mut self, now_ms: i64) {
-        for (event, seen) in std::mem::take(&mut self.repeats).into_values().flatten() {
+        let kinds = std::mem::take(&mut self.repeats).into_values();
+        for (event, seen) in kinds.flat_map(|kind| kind.events.into_values()).flatten() {
             self.enqueue(&event, seen, now_ms);
         }
     }
@@ -173,6 +190,10 @@ impl Journal {
 }
 
 fn key(Event { caller, operation, change, .. }: &Event) -> Key {
+    let mut values = DefaultHasher::new();
+    if change.outcome == Outcome::Success {
+        change.after.hash(&mut values);
+    }
     (
         caller.clone(),
         operation.clone(),
@@ -180,6 +201,7 @@ fn key(Event { caller, operation, change, .. }: &Event) -> Key {
         change.outcome,
         change.resource_type,
         change.resource.clone(),
+        values.finish(),
     )
 }
 
@@ -238,6 +260,23 @@ mod tests {
         assert_eq!(events.len(), MAX_WITH_PRINCIPALS + 2);
         assert_eq!(events.iter().map(|it| it["count"].as_u64().unwrap()).sum::<u64>(), 20_001);
         assert!(events.iter().any(|it| it["resources"][0]["name"] == "payments" && it["status_id"] == 1));
+    }
+
+    #[test]
+    fn one_principal_can_neither_fill_the_topic_nor_displace_another() {
+        let mut journal = journal();
+        for number in 0..1_000 {
+            let mut denied = event("mallet", &format!("t{number}"), Outcome::Denied);
+            denied.change.after = "x".repeat(200_000).into();
+            journal.record(denied, 0);
+        }
+        assert!(journal.queued_bytes < MAX_OF_PRINCIPAL * 2_048);
+        assert!(journal.record(event("ann", "payments", Outcome::Denied), 0).unwrap().contains("payments"));
+        for offset in [111, 222] {
+            let mut reset = Event { is_routine: true, ..event("mallet", "billing", Outcome::Success) };
+            reset.change.after = offset.into();
+            assert!(journal.record(reset, 0).unwrap().contains(&format!("\"after\":{offset}")));
+        }
     }
 
     #[test]

@@ -13,3 +13,6 @@ pub mod uuid_text;
 
 /// The internal topic of the audit log.
 pub const AUDIT_TOPIC: &str = "__ottla_audit";
+
+/// The topic with the consumer instances and idempotency keys of the HTTP API.
+pub const HTTP_TOPIC: &str = "__ottla_http";

@@ -160,7 +160,7 @@ fn the_check_passes_exactly_the_nodes_that_start() -> Result<()> {
 
 #[test]
 fn a_migrated_cluster_has_no_steps_left() -> Result<()> {
-    let cluster = ready_cluster(Topology::combined(1))?;
+    let cluster = ready_cluster(Topology::combined(1).with("ottla.audit.enable", "false"))?;
     let bootstrap = cluster.bootstrap();
     output_text(&bootstrap, &["topic", "create", "alone"], b"")?;
     let report = output_text("", &["doctor", "--before-move", "--bootstrap-server", &bootstrap], b"")?;

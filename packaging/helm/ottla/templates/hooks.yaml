@@ -105,7 +105,7 @@ spec: {{- $spec }}
             - {name: BROKERS, value: {{ len $cluster.brokers | quote }}}
             - {name: APPLY_OPTIONS, value: "{{ if $root.Values.apply.prune }}--prune {{ end }}{{ if $root.Values.apply.allowLowering }}--allow-lowering{{ end }}"}
             {{- end }}
-{{- include "ottla.env" $root | nindent 12 }}
+            {{- include "ottla.env" $root | nindent 12 }}
           {{- if and (eq $job.name "apply") $root.Values.apply.secretName }}
           envFrom:
             - secretRef: {name: {{ quote $root.Values.apply.secretName }}}
@@ -118,7 +118,7 @@ spec: {{- $spec }}
             {{- if eq $job.name "apply" }}
             - {name: apply, mountPath: /etc/ottla/apply}
             {{- end }}
-{{- range $root.Values.extraVolumeMounts }}
+            {{- range $root.Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
       volumes:
@@ -130,7 +130,7 @@ spec: {{- $spec }}
         {{- if eq $job.name "apply" }}
         - {name: apply, configMap: {name: {{ include "ottla.applyFiles" $root }}}}
         {{- end }}
-{{- range $root.Values.extraVolumes }}
+        {{- range $root.Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
 {{- end }}

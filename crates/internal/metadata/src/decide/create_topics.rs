@@ -108,6 +108,12 @@ impl View<'_> {
         }
         check_topic_name(name)
             .map_err(|error| ApiError::new(ErrorCode::InvalidTopicException, error.to_string()))?;
+        // The nodes create these topics later, which a colliding name would prevent.
+        let reserved = [ottla_base::AUDIT_TOPIC, ottla_base::HTTP_TOPIC];
+        if let Some(own) = reserved.iter().find(|own| name != **own && name.replace('.', "_") == **own) {
+            let why = format!("Topic '{name}' collides with the internal topic {own}");
+            return Err(ApiError::new(ErrorCode::InvalidTopicException, why));
+        }
         let colliding = self.image.topics.colliding_with(name).map(|other| other.to_string());
         if let Some(other) = colliding.or_else(|| created.colliding_with(name)) {
             return Err(ApiError::new(

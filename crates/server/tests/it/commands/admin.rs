@@ -46,7 +46,8 @@ fn until(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool) -> R
 
 #[test]
 fn an_interrupted_drain_restores_the_operators_throttles() -> Result<()> {
-    let mut cluster = ready_cluster(Topology::split(3, 1))?;
+    // The audit topic would have a replica on each of the three brokers.
+    let mut cluster = ready_cluster(Topology::split(3, 1).with("ottla.audit.enable", "false"))?;
     let [kept, target, leaving] = broker_ids(&cluster)[..] else { anyhow::bail!("three brokers") };
     let mut before = Vec::new();
     for topic in ["all", "some"] {

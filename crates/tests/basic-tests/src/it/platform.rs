@@ -69,6 +69,8 @@ fn flags(dev: &Dev) -> Result<()> {
     dev.write("shop.yaml", &SHOP.replace("86400000", "3600000"))?;
     dev.prints("apply -f shop.yaml", 1, &["--allow-lowering", "nothing was changed"])?;
     dev.prints("apply -f shop.yaml --allow-lowering", 0, &["made 1 change", "? topic shop.old"])?;
+    dev.write("one.yaml", "topics: [{name: shop.orders, config: {retention.ms: 3600000}}]")?;
+    dev.prints("apply -f one.yaml --prefix shop. --prune", 0, &["no changes"])?;
     dev.prints("apply -f shop.yaml --prune", 0, &["- topic shop.old", "made 1 change"])?;
     dev.prints("topic list", 0, &["ads.clicks", "shop.orders"])
 }
@@ -85,8 +87,13 @@ fn last_event(dev: &Dev, options: &str) -> Result<Value> {
 fn audited(dev: &mut Dev) -> Result<()> {
     log_in(dev, "bob");
     let refused = dev.run("topic delete shop.orders", "", 1);
+    let exported = dev.run("export --only schemas", "", 0);
     log_in(dev, "admin");
     refused?;
+    
+    ensure!(exported.is_ok_and(|text| !text.contains("prefix")), "a partial export claims the whole cluster");
+    dev.run("topic create __ottla.http", "", 1)?;
+    last_event(dev, "--resource shop.app --operation CreateAcls")?;
     last_event(dev, "--user bob --outcome denied")?;
     let deleted = last_event(dev, "--resource shop.old --operation delete")?;
     ensure!(deleted["actor"]["user"]["name"] == "admin" && deleted["status_id"] == 1, "{deleted}");

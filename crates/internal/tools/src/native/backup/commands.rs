@@ -140,6 +140,11 @@ async fn copy(arguments: &RunOptions, store: &StoreOptions, form: OutputFormat) 
     (options.allow_unconditional_writes, options.no_acls) =
         (arguments.allow_unconditional_writes, arguments.no_acls);
     if let Some(interval_ms) = arguments.interval {
+        if interval_ms > 5 * 86_400_000 {
+            eprintln!(
+                "warning: a missed run is noticed only if offsets.retention.minutes, by default seven days, is well above --interval"
+            );
+        }
         options.interval = std::time::Duration::from_millis(interval_ms.unsigned_abs());
     }
     let log = |line: &str| eprintln!("{} {}", format_time(now_ms()), plain(line));

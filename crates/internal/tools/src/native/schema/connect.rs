@@ -25,14 +25,19 @@ pub(in super::super) struct RegistryOption {
 
 impl RegistryOption {
     /// Returns a client of the given registry, or else of the one that a broker serves, or `None` if there is neither. The default port of
-    /// this machine could be another cluster's.
+    /// this machine could be another cluster's, and so could the URL in a client file whose brokers `bootstrap` has replaced.
     pub(in super::super) async fn connect_to_own(
         &self,
         cluster: &Cluster,
+        bootstrap: &str,
     ) -> Result<Option<RegistryClient>, String> {
         const LISTENER: &str = "ottla.schema.registry.listener";
         let properties = cluster.properties();
-        if self.registry.is_some() || properties.get("schema.registry.url").is_some() {
+        let is_this_cluster = properties.get("bootstrap.servers").is_none_or(|servers| {
+            let is_known = |server: &str| cluster.nodes().iter().any(|node| node.address() == server.trim());
+            servers == bootstrap || servers.split(',').any(is_known)
+        });
+        if self.registry.is_some() || is_this_cluster && properties.get("schema.registry.url").is_some() {
             return self.connect(properties).await.map(Some);
         }
         for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {

@@ -165,6 +165,8 @@ pub(super) struct Owned {
     pub(super) subjects: Prefixes,
     /// The principals whose ACLs are all listed, as in a KafkaUser, each with the prefix to which that is limited.
     pub(super) principals: BTreeMap<String, Option<String>>,
+    /// The topics and users that a file lists as managed by something else.
+    pub(super) excluded: BTreeSet<String>,
 }
 
 #[derive(Default)]

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use clap::Parser;
+use ottla_admin::Admin;
+use ottla_client::Cluster;
 use ottla_admin::access::Acl;
-use ottla_admin::acl::{Pattern, Permission, Resource};
+use ottla_admin::acl::{Operation, Pattern, Permission, Resource};
 use ottla_admin::registry::{RegistryClient, SubjectConfig, subject_path};
 use serde_json::{Map, Value, json};
 
@@ -53,7 +55,12 @@ async fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let covers = |name: &str| is_within(Some(&arguments.prefix), name);
     let or_omit =
         |why: String| format!("{why}\n    next: get that permission, or name other sections with --only");
+    // A prefix lets --prune delete whatever the file does not list.
     let mut file = json!({"prefix": arguments.prefix});
+    if !sees_all(&cluster, &arguments.prefix).await? {
+        eprintln!("note: this user may not see every topic, so the file has no prefix, and manages only what it lists");
+        file = json!({});
+    }
     if has(Section::Topics) {
         observed.read_topics(&cluster, |_| false, covers).await?;
         file["topics"] = topics(&observed);
@@ -79,7 +86,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         file["quotas"] = quotas(&observed, covers);
     }
     if has(Section::Schemas) {
-        match arguments.registry.connect_to_own(&cluster).await? {
+        match arguments.registry.connect_to_own(&cluster, &arguments.bootstrap).await? {
             Some(registry) => file["schemas"] = schemas(&registry, covers).await?,
             None if arguments.only.is_empty() => eprintln!(
                 "note: no broker serves a schema registry; name one with --registry to export schemas"
@@ -93,6 +100,17 @@ async fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     }
     print!("{}", serde_saphyr::to_string(&file).map_err(|error| format!("failed to write YAML: {error}"))?);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns whether no topic of the prefix is hidden. Only Describe on the cluster shows that; without it, a user is taken to know
+/// a prefix of their own.
+async fn sees_all(cluster: &Cluster, prefix: &str) -> Result<bool, String> {
+    let described = cluster.describe(false, true).await.map_err(|error| error.to_string())?;
+    if described.cluster_authorized_operations.max(0) & 1 << Operation::Describe.code() == 0 {
+        return Ok(prefix != EVERYTHING);
+    }
+    let hidden = Admin::new(cluster).hidden_topics().await?;
+    Ok(hidden.iter().all(|name| name.starts_with('_') || !is_within(Some(prefix), name)))
 }
 
 /// Removes the members that are null or empty, which stand for their defaults.

@@ -58,7 +58,7 @@ pub(super) struct Arguments {
     /// Set every given password, even if it cannot be compared with the current one.
     #[arg(long, conflicts_with = "check")]
     reset_passwords: bool,
-    /// Reject anything outside this prefix, whatever the files say. A file without a prefix gets this one.
+    /// Reject anything outside this prefix, whatever the files say.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Bootstrap servers, as a comma-separated list of host:port.
@@ -107,7 +107,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let cluster = join(&arguments.bootstrap).await?;
     let registry = match desired.subjects.is_empty() && desired.owned.subjects.is_empty() {
         true => None,
-        false => Some(arguments.registry.connect_to_own(&cluster).await?.ok_or(
+        false => Some(arguments.registry.connect_to_own(&cluster, &arguments.bootstrap).await?.ok_or(
             "the files have schemas, but no broker serves a schema registry; nothing was changed\n    next: name one with --registry",
         )?),
     };

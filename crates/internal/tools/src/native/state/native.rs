@@ -190,7 +190,8 @@ pub(super) fn read(source: &Source<'_>, builder: &mut Builder) -> Result<(), Str
                 return Err(format!("{place}: the prefix {prefix} is outside that of --prefix"));
             }
         }
-        builder.prefix = prefix.map(|it| it.value).or(source.limit.map(str::to_owned));
+        let own = prefix.map(|it| it.value);
+        builder.prefix = own.clone().or(source.limit.map(str::to_owned));
         let owned = &mut builder.desired.owned;
         for (is_listed, prefixes) in [
             (topics.is_some(), &mut owned.topics),
@@ -199,7 +200,7 @@ pub(super) fn read(source: &Source<'_>, builder: &mut Builder) -> Result<(), Str
             (quotas.is_some(), &mut owned.quotas),
             (schemas.is_some(), &mut owned.subjects),
         ] {
-            prefixes.0.extend(builder.prefix.clone().filter(|_| is_listed));
+            prefixes.0.extend(own.clone().filter(|_| is_listed));
         }
         each(source, builder, topics, add_topic);
         each(source, builder, users, add_user);

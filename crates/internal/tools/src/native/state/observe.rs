@@ -43,8 +43,7 @@ pub(super) struct Observed {
 }
 
 /// The settings whose change can delete records.
-pub(super) const RETENTION_KEYS: [&str; 5] =
-    ["retention.ms", "retention.bytes", "delete.retention.ms", "cleanup.policy", "remote.storage.enable"];
+pub(super) const RETENTION_KEYS: [&str; 6] = ["min.compaction.lag.ms", "retention.ms", "retention.bytes", "delete.retention.ms", "cleanup.policy", "remote.storage.enable"];
 
 /// Returns whether a reassignment, a restore or a broker sets this key, and removes it again.
 pub(super) fn is_transient(key: &str) -> bool {
@@ -75,7 +74,7 @@ pub(super) async fn observe(target: &Target, desired: &Desired) -> Result<Observ
     if !desired.acls.is_empty() || !owned.acls.is_empty() || !owned.principals.is_empty() {
         observed.read_acls(cluster).await?;
     }
-    if !desired.quotas.is_empty() || !owned.quotas.is_empty() {
+    if !desired.quotas.is_empty() || !owned.quotas.is_empty() || !owned.principals.is_empty() {
         observed.read_quotas(cluster).await?;
     }
     Ok(observed)

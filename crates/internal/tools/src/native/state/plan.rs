@@ -107,7 +107,8 @@ pub(super) fn steps(desired: &Desired, observed: &Observed, errors: &mut Errors)
             }
         }
     }
-    for (name, topic) in observed.topics.iter().filter(|(name, _)| !desired.topics.contains_key(*name)) {
+    let is_extra = |name: &String| !desired.topics.contains_key(name) && !desired.owned.excluded.contains(name);
+    for (name, topic) in observed.topics.iter().filter(|(name, _)| is_extra(name)) {
         steps.push(Step::new(
             Action::DeleteTopic(name.clone(), topic.metadata.topic_id),
             format!("topic {name}"),
@@ -270,6 +271,7 @@ fn users(desired: &Desired, observed: &Observed, errors: &mut Errors) -> Vec<Ste
     let is_extra = |name: &String| {
         desired.owned.users.cover(name)
             && !desired.users.contains_key(name)
+            && !desired.owned.excluded.contains(name)
             && observed.own_user.as_ref() != Some(name)
     };
     for (name, hashes) in observed.users.iter().filter(|(name, _)| is_extra(name)) {
@@ -311,7 +313,10 @@ fn acls(desired: &Desired, observed: &Observed, errors: &mut Errors) -> Vec<Step
             || limit.is_some_and(|prefix| is_within(prefix.as_deref(), owner_of(acl)))
     };
     let missing = desired.acls.iter().filter(|(acl, _)| !current.contains(acl));
-    let extra = current.iter().filter(|acl| is_owned(acl) && !desired.acls.contains_key(acl));
+    let is_excluded = |acl: &Acl| {
+        acl.principal.strip_prefix("User:").is_some_and(|user| desired.owned.excluded.contains(user))
+    };
+    let extra = current.iter().filter(|acl| is_owned(acl) && !desired.acls.contains_key(acl) && !is_excluded(acl));
     let added = missing.map(|(acl, place)| Step::adding(Action::AddAcl(acl.clone()), acl_text(acl), place));
     added.chain(extra.map(|acl| Step::new(Action::DeleteAcl(acl.clone()), acl_text(acl), None))).collect()
 }
@@ -336,10 +341,12 @@ fn quotas(desired: &Desired, observed: &Observed) -> Vec<Step> {
     }
     for (entity, values) in &observed.quotas {
         let listed = desired.quotas.get(entity);
-        let is_extra = |key: &String| {
-            listed
-                .map_or_else(|| desired.owned.quotas.cover(entity.owner()), |it| !it.values.contains_key(key))
-        };
+        // A KafkaUser has all the quotas of its user.
+        let is_of_object = matches!(&entity.0, [Some(user), None, None]
+            if desired.owned.principals.get(&format!("User:{user}")).is_some_and(|it| is_within(it.as_deref(), user)));
+        let is_owned = (is_of_object || desired.owned.quotas.cover(entity.owner()))
+            && !desired.owned.excluded.contains(entity.owner());
+        let is_extra = |key: &String| listed.map_or(is_owned, |it| !it.values.contains_key(key));
         for (key, old) in values.iter().filter(|(key, _)| is_extra(key)) {
             let action = Action::SetQuota(entity.clone(), key.clone(), None);
             steps.push(Step::new(

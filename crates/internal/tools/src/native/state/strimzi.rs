@@ -150,8 +150,10 @@ fn add(source: &Source<'_>, builder: &mut Builder, object: Spanned<Object>) -> R
     } else if kind.ends_with("List") {
         return items.into_iter().try_for_each(|item| add(source, builder, item));
     } else if !matches!(&*kind, "KafkaTopic" | "KafkaUser") {
-        if let Some(meant) = ottla_config::nearest(&kind, ["KafkaTopic", "KafkaUser"].into_iter())
-            .filter(|meant| kind.len().abs_diff(meant.len()) <= 1)
+        if let Some(meant) = ["KafkaTopic", "KafkaUser"].into_iter().find(|meant| {
+            kind.len().abs_diff(meant.len()) <= 1
+                && ottla_config::nearest(&kind, [&*meant.to_lowercase()].into_iter()).is_some()
+        })
         {
             return Err(format!("{place}: unknown kind {kind}; did you mean {meant}?"));
         }
@@ -171,6 +173,7 @@ fn add(source: &Source<'_>, builder: &mut Builder, object: Spanned<Object>) -> R
         .any(|(key, value)| find(&metadata.annotations, key).as_deref() == Some(value));
     let topic_name = topic.as_ref().and_then(|spec| spec.topic_name.clone()).unwrap_or_else(|| name.clone());
     if is_unmanaged {
+        builder.desired.owned.excluded.insert(topic_name);
         builder
             .desired
             .notes

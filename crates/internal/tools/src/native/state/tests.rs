@@ -1,3 +1,5 @@
+//! Reading files, and the steps that they lead to.
+
 use std::path::Path;
 
 use ottla_admin::scram::Hash;

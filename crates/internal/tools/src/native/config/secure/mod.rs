@@ -10,7 +10,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use ottla_security::tls::{ClientAuth, handshake_with_itself};
+use ottla_security::tls::{ClientAuth, handshake_with_itself, lifetimes};
 
 use super::certificates::Authority;
 use super::init::{self, Cluster, Node};
@@ -241,6 +241,19 @@ impl Setup {
             "ssl.truststore.certificates" => Some(self.authority.certificates.clone()),
             _ => None,
         };
+        let now = ottla_records::clock::now_ms() / 1000;
+        // Those of the authority follow the node's own.
+        for issuer in lifetimes(&setting).iter().skip(1) {
+            let (subject, days) = (&issuer.subject, (issuer.end - now) / 86_400);
+            if issuer.end < now {
+                return Err(format!("the authority '{subject}' has expired\n    next: renew its certificate"));
+            } else if days < CERTIFICATE_DAYS - 1 {
+                eprintln!(
+                    "warning: the authority '{subject}' expires in {days} days, and with it the certificate of node {}",
+                    node.id
+                );
+            }
+        }
         handshake_with_itself(&setting, ClientAuth::None).map_err(|error| {
             format!("{}\n    next: check that the authority's first certificate is a valid CA's, and that the key belongs to it", error.why)
         })?;

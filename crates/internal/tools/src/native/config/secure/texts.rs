@@ -14,7 +14,7 @@ use super::{AUTHORITY, KEY_STORE, SECRETS};
 
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
 
-pub(super) const PLATFORM: &str = r#"# The user with which Prometheus scrapes the nodes. It can describe everything, and read no records.
+pub(super) const PLATFORM: &str = r#"# The user with which Prometheus scrapes the nodes. It can list topics and groups, and read no records.
 # Apply this file with: ottla apply -f platform.yaml
 users:
   - name: prometheus
