@@ -60,7 +60,8 @@ impl AuditQuery {
         self.user().is_none_or(|user| event.user == user)
             && self.resource.as_ref().is_none_or(|text| {
                 let mut values = event.before.iter().chain(&event.after);
-                event.resource.contains(text) || event.resource_type == "acl" && values.any(|it| it.contains(text))
+                event.resource.contains(text)
+                    || event.resource_type == "acl" && values.any(|it| it.contains(text))
             })
             && self
                 .operation

@@ -109,7 +109,7 @@ impl Drop for Recorder {
             image: &self.image,
         };
         let is_commit = api == ApiKey::OffsetCommit;
-        
+
         for change in changes::describe(&exchange) {
             if is_commit && change.outcome == ottla_audit::Outcome::Success {
                 let mut recorded = call.context.recorded_groups.lock();

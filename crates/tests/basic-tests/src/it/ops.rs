@@ -21,7 +21,8 @@ const MARKUP: &str = "<script>alert(1)</script>";
 
 /// Starts a node with four records in the topic `letters`, and returns it with its operations port.
 pub fn node_with_records(name: &str) -> Result<(Server, u16)> {
-    let site = Site::fresh(name)?.with("ottla.ops.listener", "127.0.0.1:0").with("ottla.audit.enable", "false");
+    let site =
+        Site::fresh(name)?.with("ottla.ops.listener", "127.0.0.1:0").with("ottla.audit.enable", "false");
     let server = Server::start(System::Ottla, &site)?;
     let port = logged_port(&server.log()).context("the log does not contain the operations port")?;
     let at = server.site.port;

@@ -90,7 +90,7 @@ fn audited(dev: &mut Dev) -> Result<()> {
     let exported = dev.run("export --only schemas", "", 0);
     log_in(dev, "admin");
     refused?;
-    
+
     ensure!(exported.is_ok_and(|text| !text.contains("prefix")), "a partial export claims the whole cluster");
     dev.run("topic create __ottla.http", "", 1)?;
     last_event(dev, "--resource shop.app --operation CreateAcls")?;

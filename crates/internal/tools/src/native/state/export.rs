@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use ottla_admin::Admin;
-use ottla_client::Cluster;
 use ottla_admin::access::Acl;
 use ottla_admin::acl::{Operation, Pattern, Permission, Resource};
 use ottla_admin::registry::{RegistryClient, SubjectConfig, subject_path};
+use ottla_client::Cluster;
 use serde_json::{Map, Value, json};
 
 use super::desired::{EVERYTHING, QUOTA_KEYS, is_within, owner_of};
@@ -58,7 +58,9 @@ async fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     // A prefix lets --prune delete whatever the file does not list.
     let mut file = json!({"prefix": arguments.prefix});
     if !sees_all(&cluster, &arguments.prefix).await? {
-        eprintln!("note: this user may not see every topic, so the file has no prefix, and manages only what it lists");
+        eprintln!(
+            "note: this user may not see every topic, so the file has no prefix, and manages only what it lists"
+        );
         file = json!({});
     }
     if has(Section::Topics) {

@@ -43,7 +43,14 @@ pub(super) struct Observed {
 }
 
 /// The settings whose change can delete records.
-pub(super) const RETENTION_KEYS: [&str; 6] = ["min.compaction.lag.ms", "retention.ms", "retention.bytes", "delete.retention.ms", "cleanup.policy", "remote.storage.enable"];
+pub(super) const RETENTION_KEYS: [&str; 6] = [
+    "min.compaction.lag.ms",
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "cleanup.policy",
+    "remote.storage.enable",
+];
 
 /// Returns whether a reassignment, a restore or a broker sets this key, and removes it again.
 pub(super) fn is_transient(key: &str) -> bool {

@@ -107,7 +107,8 @@ pub(super) fn steps(desired: &Desired, observed: &Observed, errors: &mut Errors)
             }
         }
     }
-    let is_extra = |name: &String| !desired.topics.contains_key(name) && !desired.owned.excluded.contains(name);
+    let is_extra =
+        |name: &String| !desired.topics.contains_key(name) && !desired.owned.excluded.contains(name);
     for (name, topic) in observed.topics.iter().filter(|(name, _)| is_extra(name)) {
         steps.push(Step::new(
             Action::DeleteTopic(name.clone(), topic.metadata.topic_id),
@@ -316,7 +317,8 @@ fn acls(desired: &Desired, observed: &Observed, errors: &mut Errors) -> Vec<Step
     let is_excluded = |acl: &Acl| {
         acl.principal.strip_prefix("User:").is_some_and(|user| desired.owned.excluded.contains(user))
     };
-    let extra = current.iter().filter(|acl| is_owned(acl) && !desired.acls.contains_key(acl) && !is_excluded(acl));
+    let extra =
+        current.iter().filter(|acl| is_owned(acl) && !desired.acls.contains_key(acl) && !is_excluded(acl));
     let added = missing.map(|(acl, place)| Step::adding(Action::AddAcl(acl.clone()), acl_text(acl), place));
     added.chain(extra.map(|acl| Step::new(Action::DeleteAcl(acl.clone()), acl_text(acl), None))).collect()
 }

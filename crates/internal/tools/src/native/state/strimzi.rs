@@ -153,8 +153,7 @@ fn add(source: &Source<'_>, builder: &mut Builder, object: Spanned<Object>) -> R
         if let Some(meant) = ["KafkaTopic", "KafkaUser"].into_iter().find(|meant| {
             kind.len().abs_diff(meant.len()) <= 1
                 && ottla_config::nearest(&kind, [&*meant.to_lowercase()].into_iter()).is_some()
-        })
-        {
+        }) {
             return Err(format!("{place}: unknown kind {kind}; did you mean {meant}?"));
         }
         builder.desired.notes.push(format!("{place}: ignoring a {kind}"));

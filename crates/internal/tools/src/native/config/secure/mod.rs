@@ -246,7 +246,9 @@ impl Setup {
         for issuer in lifetimes(&setting).iter().skip(1) {
             let (subject, days) = (&issuer.subject, (issuer.end - now) / 86_400);
             if issuer.end < now {
-                return Err(format!("the authority '{subject}' has expired\n    next: renew its certificate"));
+                return Err(format!(
+                    "the authority '{subject}' has expired\n    next: renew its certificate"
+                ));
             } else if days < CERTIFICATE_DAYS - 1 {
                 eprintln!(
                     "warning: the authority '{subject}' expires in {days} days, and with it the certificate of node {}",
