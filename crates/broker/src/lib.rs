@@ -12,6 +12,10 @@ mod event_loop;
 mod fetch;
 mod fetcher;
 mod handle;
+#[cfg(feature = "schema-registry")]
+mod http_api;
+#[cfg(feature = "schema-registry")]
+mod http_port;
 mod lifecycle;
 mod log_manager;
 mod metadata;

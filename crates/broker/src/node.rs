@@ -1,9 +1,9 @@
 //! The [`Node`] type: assembles a node's components, starts them in order and stops them.
 
 mod check;
+#[cfg_attr(not(feature = "schema-registry"), path = "node/no_http_ports.rs")]
+mod http_ports;
 mod parts;
-#[cfg_attr(not(feature = "schema-registry"), path = "node/no_registry_port.rs")]
-mod registry_port;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::network::threads::NetworkThreads;
 use crate::services::Services;
 use crate::start_error::StartError;
 use crate::storage::dirs;
-use registry_port::RegistryPort;
+use http_ports::HttpPorts;
 
 /// A running broker, controller or combined node (Kafka's `KafkaRaftServer`).
 ///
@@ -49,7 +49,7 @@ use registry_port::RegistryPort;
 pub struct Node {
     services: Arc<Services>,
     acceptor: Mutex<Option<Acceptor>>,
-    registry_port: RegistryPort,
+    http_ports: HttpPorts,
     /// The loop that runs the node's timers and background tasks.
     main: Mutex<Option<EventLoop>>,
     watchdog: Mutex<Option<Arc<Watchdog>>>,
@@ -125,7 +125,7 @@ impl Node {
         let dirs = dirs::open(&config)?;
         let outbound = OutboundSecurity::of(&config)?;
         let sockets = listen::bind_all(&config, sockets)?;
-        let registry_port = RegistryPort::bind(&config)?;
+        let http_ports = HttpPorts::bind(&config)?;
         let bound: Vec<(String, SocketAddr)> =
             sockets.iter().map(|s| (s.listener_name.to_string(), s.address)).collect();
         let port = |name: &str| bound.iter().find(|(bound, _)| bound == name).map(|(_, at)| at.port());
@@ -135,7 +135,7 @@ impl Node {
         let node = Arc::new(Node {
             services,
             acceptor: Mutex::default(),
-            registry_port,
+            http_ports,
             main: Mutex::default(),
             watchdog: Mutex::default(),
             ahead_ms: AtomicI64::new(0),
@@ -208,7 +208,7 @@ impl Node {
         *self.main.lock() = Some(main);
         let threads = NetworkThreads::new(services.clone(), watchdog);
         *self.acceptor.lock() = Some(Acceptor::start(sockets, services, threads)?);
-        self.registry_port.start(services)
+        self.http_ports.start(services)
     }
 
     /// Performs a controlled shutdown: transfers leadership, closes the connections, flushes the logs and
@@ -322,7 +322,7 @@ impl Node {
 
     /// Stops the main thread, the acceptor and the network threads.
     fn end_threads(&self) {
-        self.registry_port.stop();
+        self.http_ports.stop();
         let main = self.main.lock().take();
         main.iter().for_each(EventLoop::begin_stop);
         if let Some(acceptor) = self.acceptor.lock().take() {
@@ -374,12 +374,17 @@ impl Node {
     /// Returns the bound address of the schema registry, or `None` if `ottla.schema.registry.listener` is not set. Use it to
     /// find a port that was configured as 0.
     pub fn schema_registry_address(&self) -> Option<SocketAddr> {
-        self.registry_port.address()
+        self.http_ports.registry_address()
     }
 
     /// Returns a URL of this node's schema registry that works on this machine, or `None` if it serves none.
     pub fn schema_registry_url(&self) -> Option<String> {
-        self.registry_port.url()
+        self.http_ports.registry_url()
+    }
+
+    /// Returns a URL of this node's HTTP API that works on this machine, or `None` if `ottla.http.listener` is not set.
+    pub fn http_url(&self) -> Option<String> {
+        self.http_ports.api_url()
     }
 
     /// Sends a request of the REST API to this node's schema registry without a connection, and returns a future of the
@@ -394,7 +399,7 @@ impl Node {
         target: &str,
         body: String,
     ) -> Option<impl Future<Output = (u16, String)> + Send + use<>> {
-        self.registry_port.call((user, address), (method, target, body))
+        self.http_ports.call_registry((user, address), (method, target, body))
     }
 
     /// Returns the address at which an in-process client can connect without credentials, and whether it is a
@@ -484,13 +489,13 @@ impl Node {
     /// Calls `sink` with every latency histogram of this node. The histograms of a family are consecutive.
     pub fn histograms(&self, sink: &mut dyn FnMut(HistogramSample<'_>)) {
         self.services.histograms(sink);
-        self.registry_port.report_histograms(sink);
+        self.http_ports.report_histograms(sink);
     }
 
     /// Calls `sink` with every metric sample of this node. The samples of a family are consecutive.
     pub fn measure(&self, sink: &mut MetricSink<'_>) {
         self.services.measure(sink);
-        self.registry_port.report_metrics(sink);
+        self.http_ports.report_metrics(sink);
     }
 
     /// Passes the metrics that clients push (KIP-714) to `take`, as encoded OpenTelemetry `MetricsData` whose

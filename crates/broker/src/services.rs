@@ -1,7 +1,9 @@
 //! The components of a node that request handlers use.
 
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use ottla_metrics::Windows;
 use ottla_metrics::history::NodeHistory;
 use ottla_metrics::line_budget::LineBudget;
@@ -36,6 +38,10 @@ use crate::security::tokens::DelegationTokens;
 use crate::share::{Persister, ShareCoordinator, SharePartitionManager};
 use crate::storage::dirs::{DiskEvents, DiskMonitor};
 use crate::tier::TieredStorage;
+
+/// Passes another broker's message to the HTTP API. The result is `None` if that has stopped.
+pub(crate) type HttpReceiver =
+    Box<dyn Fn(Bytes) -> Pin<Box<dyn Future<Output = Option<Bytes>> + Send>> + Send + Sync>;
 
 /// The node's components. They may refer to each other, but never to this struct.
 pub(crate) struct Services {
@@ -85,6 +91,8 @@ pub(crate) struct Services {
     pub(crate) tokens: Option<Arc<DelegationTokens>>,
     /// The listeners that use TLS or SASL.
     pub(crate) secured: Vec<Arc<ListenerSecurity>>,
+    /// Set if this broker serves the HTTP API.
+    pub(crate) http_receiver: OnceLock<HttpReceiver>,
     /// Set once the metadata log is open.
     pub(crate) controller: OnceLock<Arc<ControllerHost>>,
 }

@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::ApiKey;
 use ottla_protocol::frame::{LENGTH_BYTES, RequestHead};
+use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::wire::{EncodeError, Message, Reader, Request, Writer};
+use ottla_protocol::{ApiKey, ErrorCode};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -212,8 +213,44 @@ impl Connection {
                 Ok(Err(CallError::Timeout(_))) | Err(_) => return Err(late()),
                 Ok(Err(why)) => return Err(ConnectError::Handshake { host: host.to_owned(), port, why }),
             };
-            Ok(Connection(Arc::new(inner)))
+            let connection = Connection(Arc::new(inner));
+            if let Some(envelope) = security.delegation() {
+                connection
+                    .delegate(envelope, deadline)
+                    .await
+                    .map_err(|error| io_error(host, port, &error))?;
+            }
+            Ok(connection)
         })
+    }
+
+    async fn delegate(&self, envelope: &EnvelopeRequest, deadline: Instant) -> std::io::Result<()> {
+        let response = self.call_envelope(envelope, deadline.saturating_duration_since(Instant::now())).await;
+        let why = match response
+            .map(|it| ErrorCode::from_i16(it.error_code).unwrap_or(ErrorCode::UnknownServerError))
+        {
+            Ok(ErrorCode::None) => return Ok(()),
+            Ok(ErrorCode::ClusterAuthorizationFailed) => {
+                "the brokers' principal needs ClusterAction on the cluster".to_owned()
+            }
+            Ok(code) => code.name().to_owned(),
+            Err(why) => format!("{why}; it may run Apache Kafka, or an older release of Ottla"),
+        };
+        Err(std::io::Error::other(format!("the broker does not accept requests on a client's behalf: {why}")))
+    }
+
+    /// Sends an Envelope to an Ottla broker, which does not advertise that API.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    #[doc(hidden)]
+    pub async fn call_envelope(
+        &self,
+        envelope: &EnvelopeRequest,
+        within: Duration,
+    ) -> Result<EnvelopeResponse, CallError> {
+        let body = self.exchange(self.encode(0, envelope)?, Some(within)).await?;
+        Ok(EnvelopeResponse::decode_response(&body, 0)?)
     }
 
     /// Returns the remote address.

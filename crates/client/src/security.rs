@@ -12,7 +12,7 @@ use ottla_config::SecurityProtocol;
 use ottla_config::text::latin1;
 use ottla_kerberos::{Credential, ErrorKind, KerberosError, SaslClient};
 use ottla_protocol::frame::{LENGTH_BYTES, RequestHead};
-use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_protocol::messages::{EnvelopeRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_protocol::wire::{Message, Reader, Request};
 use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_security::jaas::{Entry, KERBEROS_MODULE};
@@ -49,6 +49,7 @@ pub struct Security {
     protection: Option<Arc<Protection>>,
     gate: Option<Gate>,
     is_probed: bool,
+    delegation: Option<Arc<EnvelopeRequest>>,
 }
 
 struct Protection {
@@ -155,6 +156,17 @@ impl Security {
     #[must_use]
     pub fn probed(self) -> Security {
         Security { is_probed: true, ..self }
+    }
+
+    /// Makes each connection start with this Envelope, after which an Ottla broker treats it as that of the Envelope's client.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_behalf_of(self, envelope: EnvelopeRequest) -> Security {
+        Security { delegation: Some(Arc::new(envelope)), ..self }
+    }
+
+    pub(crate) fn delegation(&self) -> Option<&EnvelopeRequest> {
+        self.delegation.as_deref()
     }
 
     pub(crate) fn is_probed(&self) -> bool {

@@ -172,13 +172,13 @@ impl Schema {
         })
     }
 
-    pub(super) fn decode(&self, mut payload: &[u8]) -> Result<String, String> {
+    pub(super) fn decode(&self, mut payload: &[u8], is_standard: bool) -> Result<String, String> {
         let (id, other) = indexes::read(&self.types, &mut payload)?;
         let fits = |id| validate::message(&self.types, id, payload).is_ok();
         let id = other.filter(|other| !fits(id) && fits(*other)).unwrap_or(id);
         let name =
             (self.types.top().written.first() != Some(&id)).then(|| self.types.message(id).name.as_str());
-        decode::to_json(&self.descriptor(id)?, payload, name)
+        decode::to_json(&self.descriptor(id)?, payload, name, is_standard)
     }
 
     pub(super) fn messages(&self) -> Vec<String> {

@@ -204,8 +204,25 @@ impl Schema {
     /// # Errors
     /// The payload does not match the schema, or exceeds a limit.
     pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+        self.decode_as(payload, false)
+    }
+
+    /// Like [`Schema::decode`], in the JSON that the format's specification defines: every Avro union has its wrapper object, dates and times
+    /// are numbers, and Protobuf fields have their JSON names. Avro's decimals are still text.
+    ///
+    /// # Errors
+    /// As [`Schema::decode`].
+    pub fn decode_standard(&self, payload: &[u8]) -> Result<String, Error> {
+        self.decode_as(payload, true)
+    }
+
+    fn decode_as(&self, payload: &[u8], is_standard: bool) -> Result<String, Error> {
         check_size(payload.len())?;
-        Ok(each_format!(&self.parsed, schema => schema.decode(payload))?)
+        Ok(match &self.parsed {
+            Parsed::Avro(schema) => schema.decode(payload, is_standard),
+            Parsed::Protobuf(schema) => schema.decode(payload, is_standard),
+            Parsed::Json(schema) => schema.decode(payload),
+        }?)
     }
 
     /// Converts JSON to the bytes after the schema ID. It accepts the output of [`Schema::decode`].

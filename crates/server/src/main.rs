@@ -30,8 +30,8 @@ const USAGE: &str = "\
 usage: ottla COMMAND [ARGUMENTS]
 
   dev [--nodes N] [--controllers M] [--port N] [--data-dir DIR] [--ephemeral] [--ready-file FILE]
-      [--secure] [--tiered] [--schema-registry-port N] [--ready json] [--until-eof]
-      [--apply FILE]* [--override property=value]*
+      [--secure] [--tiered] [--schema-registry-port N] [--http-port N] [--ready json]
+      [--until-eof] [--apply FILE]* [--override property=value]*
                                                     run a local development cluster in ./ottla-data
   status, health [-b HOST:PORT,...] [-o json]       show cluster status; report health as an exit status
   doctor [-b ...] | doctor --before-move [FILE]     diagnose a cluster; check Apache Kafka before a migration

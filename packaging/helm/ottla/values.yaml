@@ -182,6 +182,12 @@ console:
 schemaRegistry:
   enabled: false
 
+# The HTTP API for producing and consuming, on port 8082, with the same security. Its limits are the keys ottla.http.* of config.
+http:
+  enabled: false
+  # The web pages that may use it, such as https://shop.example.com.
+  corsOrigins: []
+
 # Topics, users, ACLs, quotas and schemas for ottla apply, which a Job runs after each install and upgrade; see
 # docs/guides/platform.md.
 apply:

@@ -152,7 +152,21 @@ const RULES: &[CrateRule] = &[
             "ottla-status",
         ]),
     ),
-    rule("ottla-broker", 4, None),
+    rule(
+        "ottla-rest",
+        4,
+        Some(&[
+            "ottla-admin",
+            "ottla-client",
+            "ottla-http",
+            "ottla-metadata",
+            "ottla-pattern",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-schemas",
+        ]),
+    ),
+    rule("ottla-broker", 5, None),
     rule(
         "ottla-record-tools",
         4,
@@ -166,10 +180,10 @@ const RULES: &[CrateRule] = &[
             "ottla-tiering",
         ]),
     ),
-    rule("ottla-tools", 5, None),
+    rule("ottla-tools", 6, None),
     rule(
         "ottla-ops",
-        5,
+        6,
         Some(&[
             "ottla-admin",
             "ottla-audit",
@@ -184,8 +198,8 @@ const RULES: &[CrateRule] = &[
             "ottla-status",
         ]),
     ),
-    rule("ottla-server", 6, None),
-    rule("ottla-testing", 6, None),
+    rule("ottla-server", 7, None),
+    rule("ottla-testing", 7, None),
 ];
 
 /// Packages outside the layers. Except for [`LOCAL_CLUSTER`], no layered crate may depend on them.
@@ -213,6 +227,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
             "ottla-client",
             "ottla-http",
             "ottla-quota",
+            "ottla-rest",
             "ottla-broker",
             "ottla-raft-grpc",
             "ottla-remote-storage",

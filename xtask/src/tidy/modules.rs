@@ -52,11 +52,13 @@ const BROKER: &[Module] = &[
     ("balancer", &["controller", "coordinator", "partition"]),
     ("repair", &["alarms", "controller", "coordinator", "lifecycle", "partition", "storage"]),
     ("tier", &["config", "controller", "lifecycle", "partition", "start_error"]),
+    ("http_port", &["audit", "controller", "lifecycle", "metadata", "security", "start_error"]),
     (
         "registry",
         &[
             "alarms",
             "audit",
+            "http_port",
             "config",
             "controller",
             "coordinator",
@@ -144,6 +146,7 @@ const BROKER: &[Module] = &[
             "start_error",
         ],
     ),
+    ("http_api", &["controller", "http_port", "registry", "request", "security", "services"]),
     ("metadata_publisher", PARTS),
     ("node", ALL_BUT_NODE),
 ];
@@ -179,6 +182,8 @@ const ALL_BUT_NODE: &[&str] = &[
     "coordinator",
     "fetch",
     "fetcher",
+    "http_api",
+    "http_port",
     "lifecycle",
     "log_manager",
     "metadata",

@@ -8,8 +8,9 @@ use ottla_pattern::JavaPattern;
 use crate::{Error, Result};
 
 /// Topics whose records have a meaning only in their own cluster.
-const NEVER: [&str; 6] = [
+const NEVER: [&str; 7] = [
     ottla_base::AUDIT_TOPIC,
+    ottla_base::HTTP_TOPIC,
     OFFSETS_TOPIC,
     TRANSACTIONS_TOPIC,
     "__share_group_state",

@@ -39,6 +39,7 @@ pub struct Decoders {
     guids: HashMap<(Part, SchemaId), Result<i32, String>>,
     /// The reason why no schema can be loaded.
     failure: Option<String>,
+    is_standard: bool,
 }
 
 /// A decoded key or value.
@@ -143,6 +144,12 @@ impl Decoders {
         Decoders { failure: Some(why), schemas: Some(self.schemas.unwrap_or_default()), ..self }
     }
 
+    /// Makes it decode with [`Schema::decode_standard`].
+    #[must_use]
+    pub fn in_standard_json(self) -> Decoders {
+        Decoders { is_standard: true, ..self }
+    }
+
     /// Adds the loaded schemas, and the reasons why others are missing.
     pub fn with(self, schemas: impl IntoIterator<Item = (impl Into<SchemaId>, Loaded<Schema>)>) -> Decoders {
         Decoders {
@@ -167,7 +174,8 @@ impl Decoders {
                 None => framed.id,
             };
             let schema = schemas.get(&id).cloned().unwrap_or_else(|| Err(missing())).map_err(unloaded)?;
-            match framed.decode(&schema) {
+            let decode = if self.is_standard { Schema::decode_standard } else { Schema::decode };
+            match decode(&schema, &framed.payload(&schema)) {
                 Ok(json) => Ok(Decoded { json, id, format: schema.format() }),
                 Err(why) => Err(Undecoded { id, format: Some(schema.format()), why: why.to_string() }),
             }

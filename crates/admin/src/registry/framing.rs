@@ -107,13 +107,17 @@ impl<'a> Framed<'a> {
     /// # Errors
     /// The payload does not match the schema, or exceeds a limit.
     pub fn decode(&self, schema: &Schema) -> Result<String, ottla_schemas::Error> {
-        let payload = match self.indexes.filter(|_| schema.format() == Format::Protobuf) {
+        schema.decode(&self.payload(schema))
+    }
+
+    /// Returns the bytes that follow the ID in the wire format.
+    pub(super) fn payload(&self, schema: &Schema) -> Cow<'a, [u8]> {
+        match self.indexes.filter(|_| schema.format() == Format::Protobuf) {
             None => Cow::Borrowed(self.payload),
             // A zero byte selects the first message.
             Some([]) => [&[0], self.payload].concat().into(),
             Some(indexes) => [indexes, self.payload].concat().into(),
-        };
-        schema.decode(&payload)
+        }
     }
 }
 

@@ -35,7 +35,7 @@ impl ControllerHost {
                 // With a client's default retention, it would lose track of remote segments. Tiered storage creates it.
                 created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
             } else if name.starts_with(ottla_config::topic::mirror::TOPIC_PREFIX)
-                || name == ottla_base::AUDIT_TOPIC
+                || topic_names::is_of_ottla(&name)
             {
                 created.push((name, Some(ErrorCode::UnknownTopicOrPartition)));
             } else if let Err(why) = mirror::check_unreserved(&image, &name) {

@@ -386,6 +386,7 @@ fn find_partition(
 fn may_write_internal(call: &Call<'_>, topic: &str, records: &[u8]) -> bool {
     match topic {
         ottla_base::AUDIT_TOPIC => conditional::is_audit_batch(call, records),
+        ottla_base::HTTP_TOPIC => call.context.keeps_http_state,
         _ => call.head.client_id == Some(ADMIN_CLIENT_ID),
     }
 }

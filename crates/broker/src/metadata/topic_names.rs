@@ -17,7 +17,12 @@ const MAX_BYTES: usize = 249;
 
 /// Whether clients see the topic as internal.
 pub(crate) fn is_internal(name: &str) -> bool {
-    is_of_coordinator(name) || name == ottla_base::AUDIT_TOPIC
+    is_of_coordinator(name) || is_of_ottla(name)
+}
+
+/// Whether it is the audit log or the state of the HTTP API, which the nodes create with settings of their own.
+pub(crate) fn is_of_ottla(name: &str) -> bool {
+    [ottla_base::AUDIT_TOPIC, ottla_base::HTTP_TOPIC].contains(&name)
 }
 
 /// Whether the topic holds the state of a coordinator.
@@ -42,8 +47,8 @@ pub(crate) fn force_safe_settings(name: &str, node: &NodeConfig, settings: &mut 
     if is_remote_metadata || is_internal(name) {
         settings.retain(|key, _| !key.starts_with("remote.") && !key.starts_with("local.retention."));
     }
-    // Events have no keys.
-    if name == ottla_base::AUDIT_TOPIC {
+    // Events have no keys, and idempotency keys must expire.
+    if is_of_ottla(name) {
         settings.insert("cleanup.policy".to_owned(), "delete".to_owned());
     }
     if is_remote_metadata {

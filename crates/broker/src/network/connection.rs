@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::BufMut as _;
-use ottla_protocol::ApiKey;
+use ottla_protocol::{ApiKey, Listener};
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, ReadBuf};
 use tracing::{debug, error, info};
 
@@ -28,7 +28,7 @@ use crate::reply::outbox::{Outbox, SendError};
 use crate::reply::{CloseReason, Outcome, Pending, Reply};
 use crate::request::memory::FREE_BYTES;
 use crate::request::thread::NetThread;
-use crate::request::{Call, RequestContext};
+use crate::request::{Call, RequestContext, delegation};
 
 /// The size of the buffer that a thread's connections take turns to read into.
 const SCRATCH_BYTES: usize = 256 * 1024;
@@ -334,8 +334,15 @@ impl Connection {
             }
             used += 4 + size;
             let call = Call::read(&self.thread, &self.context, frame)?;
-            let outcome = auditing::serve(&call)?;
+            let (outcome, context) = match call.api() {
+                ApiKey::Envelope if self.context.listener == Listener::Broker => delegation::handle(&call)?,
+                _ => (auditing::serve(&call)?, None),
+            };
             let request = self.timer.handled(&call);
+            if let Some(context) = context {
+                self.context = context;
+                self.timer = RequestTimer::new(self.thread.clone(), self.context.clone());
+            }
             match outcome {
                 Outcome::Reply(reply) if !self.delayed.is_empty() => {
                     self.delayed.push_back((request, Box::pin(future::ready(Ok(reply)))));

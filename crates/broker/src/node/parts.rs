@@ -60,6 +60,7 @@ pub(super) fn services(
         inter_broker.clone(),
     ));
     Ok(Services {
+        http_receiver: OnceLock::new(),
         groups: Arc::new(GroupCoordinator::of(file)),
         transactions: Arc::new(TransactionCoordinator::of(file)),
         share: Arc::new(SharePartitionManager::new(replicas.clone(), persister.clone())),

@@ -1,5 +1,6 @@
 //! A request and its context (principal, listener, connection state), as passed to handlers.
 
+pub(crate) mod delegation;
 pub(crate) mod early;
 mod limits;
 pub(crate) mod memory;
@@ -51,7 +52,9 @@ pub(crate) struct RequestContext {
     /// Whether a broker forwarded the request in an Envelope.
     pub(crate) forwarded: bool,
     /// The SASL session, if the listener uses SASL.
-    pub(crate) session: Option<Session>,
+    pub(crate) session: Option<Arc<Session>>,
+    /// Whether the HTTP API of a broker uses this connection for its state.
+    pub(crate) keeps_http_state: bool,
     /// Set if a secured listener accepted the connection before the metadata was loaded.
     pub(crate) early: Option<Arc<EarlyLogin>>,
     /// The token of the last authentication, if the listener forwards it with the principal.
@@ -95,6 +98,7 @@ impl RequestContext {
             listener,
             forwarded: false,
             session: None,
+            keeps_http_state: false,
             early: None,
             forwarded_token: Mutex::default(),
             replica_session: FetchSessionCache::for_follower(),
@@ -125,12 +129,28 @@ impl RequestContext {
         RequestContext {
             principal: named(principal),
             forwarded: self.forwarded,
-            session,
+            session: session.map(Arc::new),
             early: self.early.clone(),
             forwarded_token: Mutex::new(self.forwarded_token.lock().clone()),
             heartbeat_token: self.heartbeat_token.clone(),
             telemetry: self.telemetry.known(),
             ..RequestContext::new(self.address, &self.listener_name, self.listener)
+        }
+    }
+
+    /// Returns the context of the same connection after another broker has made it that of `client`. The broker's session still expires.
+    fn acting_for(&self, client: Client, keeps_http_state: bool) -> RequestContext {
+        let ip = if client.address.is_unspecified() { self.address.ip() } else { client.address };
+        RequestContext {
+            principal: client.principal,
+            session: self.session.clone(),
+            keeps_http_state,
+            telemetry: self.telemetry.known(),
+            ..RequestContext::new(
+                SocketAddr::new(ip, self.address.port()),
+                &self.listener_name,
+                self.listener,
+            )
         }
     }
 
@@ -246,6 +266,7 @@ impl<'a> Call<'a> {
             host: java_address(self.context.address.ip()).into(),
             client_id: self.head.client_id.unwrap_or_default().to_owned(),
             api: self.api(),
+            keeps_http_state: self.context.keeps_http_state,
         })
     }
 

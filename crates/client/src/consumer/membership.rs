@@ -240,6 +240,7 @@ impl Consumer {
     pub(super) fn topics_changed(&mut self, counts: &BTreeMap<Arc<str>, i32>) {
         let mut changed = false;
         if let Mode::Matching { matches, internal, topics } = &mut self.mode {
+            let matches = matches.get_mut();
             let wanted =
                 counts.keys().filter(|name| matches(name) && (*internal || !is_internal(name))).cloned();
             let wanted = wanted.collect();
@@ -307,6 +308,10 @@ impl Consumer {
 fn is_internal(topic: &str) -> bool {
     matches!(
         topic,
-        "__consumer_offsets" | "__transaction_state" | "__share_group_state" | ottla_base::AUDIT_TOPIC
+        "__consumer_offsets"
+            | "__transaction_state"
+            | "__share_group_state"
+            | ottla_base::AUDIT_TOPIC
+            | ottla_base::HTTP_TOPIC
     )
 }

@@ -101,12 +101,15 @@ pub struct ConsumerStats {
     pub joins: u64,
 }
 
+/// The mutex is never contended. It makes the consumer `Sync`, so that a task can await its `&self` methods.
+type Matcher = parking_lot::Mutex<Box<dyn Fn(&str) -> bool + Send>>;
+
 /// The subscription type.
 enum Mode {
     Nothing,
     Assigned,
     Topics(BTreeSet<Arc<str>>),
-    Matching { matches: Box<dyn Fn(&str) -> bool + Send>, internal: bool, topics: BTreeSet<Arc<str>> },
+    Matching { matches: Matcher, internal: bool, topics: BTreeSet<Arc<str>> },
 }
 
 /// The state of topic metadata refreshes.
@@ -264,7 +267,7 @@ impl Consumer {
         matches: impl Fn(&str) -> bool + Send + 'static,
         exclude_internal: bool,
     ) -> Result<(), ConsumerError> {
-        let matches = Box::new(matches);
+        let matches = Matcher::new(Box::new(matches));
         self.enter(Mode::Matching { matches, internal: !exclude_internal, topics: BTreeSet::new() })
     }
 

@@ -148,7 +148,7 @@ impl Shared {
                 None
             } else {
                 shared.state.lock().stale = false;
-                Some(shared.cluster.fetch_metadata(Some(&topics), true).await)
+                Some(shared.cluster.fetch_metadata(Some(&topics), shared.settings.create_topics).await)
             };
             match response {
                 Some(Ok(response)) => {
@@ -173,8 +173,11 @@ impl Shared {
         let until = tokio::time::Instant::now() + self.settings.max_block;
         let mut last = None;
         for failures in 1.. {
-            last = match tokio::time::timeout_at(until, self.cluster.fetch_metadata(Some(&[topic]), true))
-                .await
+            last = match tokio::time::timeout_at(
+                until,
+                self.cluster.fetch_metadata(Some(&[topic]), self.settings.create_topics),
+            )
+            .await
             {
                 Ok(Ok(response)) => {
                     let mut state = self.state.lock();

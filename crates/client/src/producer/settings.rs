@@ -30,6 +30,8 @@ pub(super) struct Settings {
     pub(super) ignore_keys: bool,
     pub(super) adaptive: bool,
     pub(super) round_robin: bool,
+    /// `allow.auto.create.topics`, which librdkafka's producer has too.
+    pub(super) create_topics: bool,
     pub(super) transactional_id: Option<String>,
     pub(super) transaction_timeout_ms: i32,
 }
@@ -83,6 +85,7 @@ impl Settings {
             in_flight: in_flight as usize,
             compression,
             level,
+            create_topics: properties.bool("allow.auto.create.topics")?,
             ignore_keys: properties.bool("partitioner.ignore.keys")?,
             adaptive: properties.bool("partitioner.adaptive.partitioning.enable")?,
             round_robin,

@@ -234,7 +234,14 @@ impl State {
                 self.topics.len() - 1
             });
             let topic = &mut self.topics[at];
-            topic.id = metadata.topic_id;
+            // A topic that was created again starts with new leader epochs, and may have fewer partitions.
+            if std::mem::replace(&mut topic.id, metadata.topic_id) != metadata.topic_id {
+                topic.sticky.leave();
+                for partition in &mut topic.partitions {
+                    partition.leader = -1;
+                    partition.leader_epoch = -1;
+                }
+            }
             for partition in &metadata.partitions {
                 let Ok(number) = usize::try_from(partition.partition_index) else { continue };
                 // A valid response lists all partitions, numbered from 0.

@@ -4,6 +4,7 @@
 //! each leader. Acknowledgements are piggybacked on the next ShareFetch.
 
 mod membership;
+mod on_demand;
 mod records;
 mod session;
 
@@ -99,6 +100,8 @@ pub struct ShareConsumer {
     is_refreshing: bool,
     next_refresh: Option<Instant>,
     reads_ahead: bool,
+    /// The leader that [`ShareConsumer::acquire`] has used last.
+    last_leader: i32,
 }
 
 impl fmt::Debug for ShareConsumer {
@@ -144,6 +147,7 @@ impl ShareConsumer {
             is_refreshing: false,
             next_refresh: None,
             reads_ahead: false,
+            last_leader: -1,
         })
     }
 
@@ -389,16 +393,26 @@ impl ShareConsumer {
 
     /// Sends a ShareFetch to each leader that has no request in flight.
     fn ask(&mut self) {
-        let mut wanted: BTreeMap<i32, Vec<(Uuid, i32)>> = BTreeMap::new();
-        for at in &self.assigned {
-            if let Some(leader) = self.leaders.get(at).filter(|leader| **leader >= 0) {
-                wanted.entry(*leader).or_default().push(*at);
-            }
-        }
+        let mut wanted = self.by_leader();
         // A node without assigned partitions may still have pending acknowledgements.
         for node in self.sessions.keys() {
             wanted.entry(*node).or_default();
         }
+        self.fetch_from(wanted);
+    }
+
+    /// Returns the assigned partitions whose leader is known.
+    fn by_leader(&self) -> BTreeMap<i32, Vec<At>> {
+        let mut led: BTreeMap<i32, Vec<At>> = BTreeMap::new();
+        for at in &self.assigned {
+            if let Some(leader) = self.leaders.get(at).filter(|leader| **leader >= 0) {
+                led.entry(*leader).or_default().push(*at);
+            }
+        }
+        led
+    }
+
+    fn fetch_from(&mut self, wanted: BTreeMap<i32, Vec<At>>) {
         let now = Instant::now();
         for (node, partitions) in wanted {
             if self.buffer.iter().any(|(from, _)| *from == node) {

@@ -112,6 +112,11 @@ impl SharedRecords {
         Ok(Ok(()))
     }
 
+    /// Forgets which records were processed.
+    pub(super) fn unprocessed(self) -> SharedRecords {
+        SharedRecords::new(self.parts)
+    }
+
     /// Converts the acknowledgements to ranges. Unprocessed records are released.
     pub(super) fn into_acknowledgements(self) -> impl Iterator<Item = Acknowledgements> {
         let (is_over, parts) = (self.is_over, self.acks.len());

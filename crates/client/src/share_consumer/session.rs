@@ -146,7 +146,11 @@ impl Session {
     }
 
     pub(super) fn queue_acks(&mut self, at: At, ranges: Vec<Range>) {
-        self.pending_acks.entry(at).or_default().extend(ranges);
+        // A broker requires ascending offsets.
+        for range in ranges {
+            let pending = self.pending_acks.entry(at).or_default();
+            pending.insert(pending.partition_point(|other| other.0 < range.0), range);
+        }
     }
 
     /// Resets the session, so that the next fetch opens a new one.

@@ -24,6 +24,8 @@ pub enum Service {
     Console,
     /// The schema registry.
     Registry,
+    /// The HTTP API.
+    Http,
 }
 
 /// The sender of a request.
@@ -266,6 +268,7 @@ impl Event {
             Service::Kafka => "kafka",
             Service::Console => "console",
             Service::Registry => "schema-registry",
+            Service::Http => "http",
         };
         event["actor"] = json!({"user": user, "app_name": caller.client});
         if change.activity == Activity::Logon {

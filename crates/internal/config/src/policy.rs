@@ -23,12 +23,13 @@ const REPLICAS: [&str; 2] = ["ottla.policy.replication.factor.min", "ottla.polic
 const CONFIG: &str = "ottla.policy.config.";
 
 /// The topics that brokers need, and create with settings of their own.
-const INTERNAL: [&str; 5] = [
+const INTERNAL: [&str; 6] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
     "__remote_log_metadata",
     ottla_base::AUDIT_TOPIC,
+    ottla_base::HTTP_TOPIC,
 ];
 
 /// A change that breaks a rule. The message names the rule.

@@ -42,6 +42,8 @@ pub(crate) struct Usage {
     /// When it was accepted, or last began or ended a request.
     pub(crate) last_used: Instant,
     pub(crate) has_served: bool,
+    /// Since when the server has not asked a stream for its next part, which it does only while the client reads.
+    pub(crate) stalled_since: Option<Instant>,
 }
 
 impl Activity {
@@ -51,6 +53,7 @@ impl Activity {
             requests: 0,
             last_used: Instant::now(),
             has_served: false,
+            stalled_since: None,
         })))
     }
 
@@ -76,6 +79,12 @@ pub(crate) struct InProgress {
 }
 
 impl InProgress {
+    /// Notes whether a stream has just given a part to the server.
+    pub(crate) fn note_sending(&self, is_sending: bool) {
+        if self.is_watch {
+            self.activity.0.lock().stalled_since = is_sending.then(Instant::now);
+        }
+    }
     /// Marks the response as a stream that stays open.
     pub(crate) fn become_watch(&mut self) {
         if !std::mem::replace(&mut self.is_watch, true) {
@@ -88,6 +97,7 @@ impl Drop for InProgress {
     fn drop(&mut self) {
         let mut usage = self.activity.0.lock();
         usage.requests -= 1;
+        usage.stalled_since = None;
         usage.watches -= usize::from(self.is_watch);
         usage.last_used = Instant::now();
     }

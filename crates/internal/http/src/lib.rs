@@ -3,6 +3,7 @@
 mod connections;
 mod credentials;
 pub mod hosts;
+mod memory;
 mod probes;
 mod serve;
 mod thread;
@@ -10,6 +11,7 @@ mod thread;
 pub use connections::{Activity, Connections, accept};
 pub use credentials::Credentials;
 pub use hosts::HostNames;
+pub use memory::{BodyError, Buffer, Memory, SMALL_BODY_BYTES};
 pub use probes::{Probe, serve_probes};
 #[cfg(feature = "http2")]
 pub use serve::serve_http2;

@@ -150,13 +150,13 @@ async fn tracked<B>(
     if response.extensions().get::<Watch>().is_some() {
         in_progress.become_watch();
     }
-    Ok(response.map(|body| Tracked { body, _in_progress: in_progress }))
+    Ok(response.map(|body| Tracked { body, in_progress }))
 }
 
 /// A body that keeps its request in progress until it is dropped.
 struct Tracked<B> {
     body: B,
-    _in_progress: InProgress,
+    in_progress: InProgress,
 }
 
 impl<B: Body + Unpin> Body for Tracked<B> {
@@ -167,7 +167,9 @@ impl<B: Body + Unpin> Body for Tracked<B> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        self.in_progress.note_sending(frame.is_ready());
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
@@ -192,7 +194,8 @@ async fn idled(limits: &Limits, activity: &Activity) {
     loop {
         sleep_until(deadline).await;
         let (usage, now) = (activity.usage(), Instant::now());
-        deadline = if usage.requests > 0 { now } else { usage.last_used } + limits.idle;
+        deadline = if usage.requests > 0 { usage.stalled_since.unwrap_or(now) } else { usage.last_used }
+            + limits.idle;
         if !usage.has_served || deadline <= now {
             return;
         }
@@ -200,7 +203,7 @@ async fn idled(limits: &Limits, activity: &Activity) {
 }
 
 /// Drives a connection until it closes. Once it has expired it accepts no new requests: those in progress get a grace period,
-/// and watches continue indefinitely.
+/// and watches continue for as long as their client reads.
 async fn drive<C: Future<Output = hyper::Result<()>>>(
     connection: C,
     expired: impl Future<Output = ()>,
@@ -218,7 +221,11 @@ async fn drive<C: Future<Output = hyper::Result<()>>>(
     }
     match activity.usage() {
         usage if !usage.has_served => Ok(()),
-        usage if usage.watches > 0 => connection.await,
+        usage
+            if usage.watches > 0 && usage.stalled_since.is_none_or(|since| since.elapsed() < limits.idle) =>
+        {
+            connection.await
+        }
         _ => timeout_at(end_of_life.max(Instant::now()) + GRACE, connection).await.unwrap_or(Ok(())),
     }
 }

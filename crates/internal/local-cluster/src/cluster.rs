@@ -53,7 +53,7 @@ impl Cluster {
     }
 
     /// Like [`Cluster::create`], but with the given ports: one for each broker in order of id, then one for
-    /// each controller, then those of the [schema registries](Topology::schema_registry).
+    /// each controller, then those of the [schema registries](Topology::schema_registry) and the [HTTP APIs](Topology::http_api).
     pub fn create_at(
         binary: impl AsRef<Path>,
         dir: &Path,
@@ -117,6 +117,12 @@ impl Cluster {
     pub fn bootstrap(&self) -> String {
         let all = self.nodes.iter().filter_map(|n| n.port).map(|port| format!("localhost:{port}"));
         all.collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the URLs of all brokers' HTTP APIs, separated by commas, or `None` without [`Topology::http_api`].
+    pub fn http_url(&self) -> Option<String> {
+        self.topology
+            .urls(crate::properties::HTTP_SECURITY, self.nodes.iter().filter_map(|node| node.http_port))
     }
 
     /// Returns the URLs of all brokers' schema registries, as a value for `schema.registry.url`, or `None` without

@@ -29,6 +29,8 @@ pub struct Node {
     pub controller_port: Option<u16>,
     /// The port of the schema registry, or `None` if the node serves none.
     pub schema_registry_port: Option<u16>,
+    /// The port of the HTTP API, or `None` if the node serves none.
+    pub http_port: Option<u16>,
     /// The directory that holds `server.properties`, `server.log`, `output.log`, `ops.address` and `data`.
     pub dir: PathBuf,
     process: Option<Process>,
@@ -42,7 +44,16 @@ impl Node {
         controller_port: Option<u16>,
         dir: PathBuf,
     ) -> Node {
-        Node { id, role, port, controller_port, schema_registry_port: None, dir, process: None }
+        Node {
+            id,
+            role,
+            port,
+            controller_port,
+            schema_registry_port: None,
+            http_port: None,
+            dir,
+            process: None,
+        }
     }
 
     /// Returns the path of the node's `server.properties`.

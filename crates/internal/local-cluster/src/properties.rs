@@ -3,6 +3,7 @@
 use crate::node::Node;
 use crate::topology::{Quorum, Topology};
 
+pub(crate) const HTTP_SECURITY: &str = "ottla.http.security.listener.name";
 pub(crate) const REGISTRY_SECURITY: &str = "ottla.schema.registry.security.listener.name";
 
 /// Returns the `server.properties` of `node`, which is one of `nodes`.
@@ -42,6 +43,10 @@ pub(crate) fn text(topology: &Topology, nodes: &[Node], node: &Node) -> String {
     if let Some(port) = node.schema_registry_port {
         lines.push(format!("ottla.schema.registry.listener=localhost:{port}"));
         lines.push(format!("{REGISTRY_SECURITY}={}", topology.listener));
+    }
+    if let Some(port) = node.http_port {
+        lines.push(format!("ottla.http.listener=localhost:{port}"));
+        lines.push(format!("{HTTP_SECURITY}={}", topology.listener));
     }
     for (key, value) in &topology.settings {
         lines.retain(|line| line.split('=').next() != Some(key));

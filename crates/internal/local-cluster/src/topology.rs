@@ -61,6 +61,7 @@ pub struct Topology {
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) listener: String,
     has_schema_registry: bool,
+    has_http_api: bool,
 }
 
 impl Topology {
@@ -84,6 +85,7 @@ impl Topology {
             settings: Vec::new(),
             listener: "PLAINTEXT".to_owned(),
             has_schema_registry: false,
+            has_http_api: false,
         }
     }
 
@@ -108,11 +110,22 @@ impl Topology {
         self
     }
 
+    /// Makes every broker serve the HTTP API, with the security of its listener. Each then needs one more port.
+    pub fn http_api(mut self) -> Topology {
+        self.has_http_api = true;
+        self
+    }
+
     /// Returns the URLs of the schema registries of `nodes`, separated by commas, or `None` if they serve none.
     pub fn schema_registry_url(&self, nodes: &[Node]) -> Option<String> {
+        self.urls(properties::REGISTRY_SECURITY, nodes.iter().filter_map(|node| node.schema_registry_port))
+    }
+
+    /// Returns the URLs of ports whose security is that of the listener in `security_key`.
+    pub(crate) fn urls(&self, security_key: &str, ports: impl Iterator<Item = u16>) -> Option<String> {
         let setting =
             |key: &str| self.settings.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str());
-        let listener = setting(properties::REGISTRY_SECURITY).unwrap_or(&self.listener);
+        let listener = setting(security_key).unwrap_or(&self.listener);
         let mut protocols = setting("listener.security.protocol.map")
             .unwrap_or_default()
             .split(',')
@@ -121,14 +134,15 @@ impl Topology {
             name.eq_ignore_ascii_case(listener) && protocol.to_uppercase().ends_with("SSL")
         });
         let scheme = if has_tls { "https" } else { "http" };
-        let ports = nodes.iter().filter_map(|node| node.schema_registry_port);
+
         let urls: Vec<String> = ports.map(|port| format!("{scheme}://localhost:{port}")).collect();
         (!urls.is_empty()).then(|| urls.join(","))
     }
 
     /// Returns the number of ports that [`Topology::nodes`] needs.
     pub fn ports(&self) -> usize {
-        self.brokers() * (1 + usize::from(self.has_schema_registry)) + self.controllers()
+        self.brokers() * (1 + usize::from(self.has_schema_registry) + usize::from(self.has_http_api))
+            + self.controllers()
     }
 
     /// Sets a property in every node's configuration, replacing any earlier value of `key`.
@@ -141,19 +155,23 @@ impl Topology {
     /// Returns the nodes, with directories below `dir`, without starting them.
     ///
     /// `ports` holds one client port for each broker in order of id, then one port for each controller. With
-    /// [`Topology::schema_registry`], one more for each broker follows.
+    /// [`Topology::schema_registry`], one more for each broker follows, and then likewise with [`Topology::http_api`].
     pub fn nodes(&self, dir: &Path, ports: &[u16]) -> Result<Vec<Node>> {
         ensure!(self.controllers() > 0, "a cluster needs at least one controller");
         let needed = self.ports();
         ensure!(ports.len() == needed, "the cluster needs {needed} ports, but {} were given", ports.len());
         let (mut for_clients, mut for_controllers) =
             (ports[..self.brokers()].iter(), ports[self.brokers()..].iter());
-        let mut for_registries = ports[self.brokers() + self.controllers()..].iter();
+        let rest = &ports[self.brokers() + self.controllers()..];
+        let (for_registries, for_apis) =
+            rest.split_at(if self.has_schema_registry { self.brokers() } else { 0 });
+        let (mut for_registries, mut for_apis) = (for_registries.iter(), for_apis.iter());
         let nodes = self.roles.iter().map(|(id, role)| {
             let port = if role.is_broker() { for_clients.next().copied() } else { None };
             let controller_port = if role.is_controller() { for_controllers.next().copied() } else { None };
             let mut node = Node::new(*id, *role, port, controller_port, dir.join(format!("node-{id}")));
             node.schema_registry_port = port.and_then(|_| for_registries.next().copied());
+            node.http_port = port.and_then(|_| for_apis.next().copied());
             node
         });
         Ok(nodes.collect())

@@ -40,6 +40,7 @@ fn access(entries: usize) -> Access {
         audit: Box::new(|_| ()),
     };
     Access {
+        keeps_http_state: false,
         authorizer: Arc::new(authorizer),
         acls: Arc::new(Acls::new(entries.iter())),
         principal: Principal::user("user-42"),

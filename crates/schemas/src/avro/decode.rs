@@ -10,8 +10,9 @@ use crate::limits::{JsonWriter, deeper};
 const TRUNCATED: &str = "the data ends in the middle of a value";
 
 impl Schema {
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, String> {
-        let mut reader = Reader { schema: self, rest: payload, out: JsonWriter::for_payload(payload) };
+    pub(crate) fn decode(&self, payload: &[u8], is_standard: bool) -> Result<String, String> {
+        let mut reader =
+            Reader { schema: self, rest: payload, out: JsonWriter::for_payload(payload), is_standard };
         match self.types[self.root] {
             // Confluent's serializers write a top-level `bytes` value without its length.
             Type::Bytes(decimal) => reader.bytes(payload.len(), decimal)?,
@@ -28,6 +29,7 @@ struct Reader<'a> {
     schema: &'a Schema,
     rest: &'a [u8],
     out: JsonWriter,
+    is_standard: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -58,7 +60,9 @@ impl<'a> Reader<'a> {
             }
             Type::Union(branches) => {
                 let branch = *self.choose(branches, "union")?;
-                if schema.is_unambiguous(branches) || matches!(schema.types[branch], Type::Null) {
+                if (!self.is_standard && schema.is_unambiguous(branches))
+                    || matches!(schema.types[branch], Type::Null)
+                {
                     return self.value(branch, depth);
                 }
                 self.out.open("{")?;
@@ -106,7 +110,7 @@ impl<'a> Reader<'a> {
     }
 
     fn integer(&mut self, number: i64, time: Option<Time>) -> Result<(), String> {
-        match time.and_then(|time| time.format(number)) {
+        match time.filter(|_| !self.is_standard).and_then(|time| time.format(number)) {
             Some(text) => self.out.value(&text),
             None => self.out.value(&number),
         }

@@ -26,8 +26,10 @@ pub(super) fn to_json(
     descriptor: &MessageDescriptor,
     bytes: &[u8],
     name: Option<&str>,
+    is_standard: bool,
 ) -> Result<String, String> {
-    let mut printer = Printer { out: JsonWriter::for_payload(bytes), budget: Budget::new(MAX_STEPS) };
+    let mut printer =
+        Printer { out: JsonWriter::for_payload(bytes), budget: Budget::new(MAX_STEPS), is_standard };
     let message = printer.read(descriptor, bytes, 0)?;
     printer.object(&message, name, 0)?;
     printer.out.finish()
@@ -36,6 +38,7 @@ pub(super) fn to_json(
 struct Printer {
     out: JsonWriter,
     budget: Budget,
+    is_standard: bool,
 }
 
 impl Printer {
@@ -127,7 +130,7 @@ impl Printer {
         }
         for field in message.descriptor().fields() {
             if message.has_field(&field) || !field.supports_presence() {
-                self.out.key(field.name())?;
+                self.out.key(if self.is_standard { field.json_name() } else { field.name() })?;
                 self.value(&message.get_field(&field), &field.kind(), depth)?;
             }
         }

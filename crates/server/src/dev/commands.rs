@@ -66,6 +66,7 @@ pub(super) fn cluster_state<'a>(cluster: &'a Cluster, bootstrap: &'a str) -> Clu
         dir: cluster.dir(),
         nodes,
         schema_registry_url: cluster.schema_registry_url(),
+        http_url: cluster.http_url(),
     }
 }
 

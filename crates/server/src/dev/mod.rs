@@ -8,9 +8,9 @@ macro_rules! outln {
 mod apply;
 mod changes;
 mod commands;
+mod http_ports;
 mod ports;
 mod ready;
-mod registry;
 mod secure;
 mod single_node;
 mod supervisor;
@@ -28,9 +28,9 @@ use ottla_cli::eprintln;
 use ottla_format::DirectoryLocks;
 use ottla_local_cluster::{Temporary, Topology};
 
+use http_ports::HttpPorts;
 use ports::Ports;
 use ready::{Format, Ready};
-use registry::RegistryPorts;
 
 /// The default number of nodes of a new cluster.
 const NODES: u16 = 3;
@@ -53,6 +53,9 @@ struct Arguments {
     /// ports; 0 with --port 0].
     #[arg(long, value_name = "PORT")]
     schema_registry_port: Option<u16>,
+    /// First port of the HTTP API, which every broker serves. 0 picks free ports [default: 8091 or the next free ports; 0 with --port 0].
+    #[arg(long, value_name = "PORT")]
+    http_port: Option<u16>,
     /// Data directory. It is formatted if it is empty or missing.
     #[arg(long, default_value = "./ottla-data")]
     data_dir: PathBuf,
@@ -96,7 +99,8 @@ fn property(text: &str) -> Result<(String, String), String> {
 /// The options that apply to both single-process and multi-process clusters.
 struct DevOptions<'a> {
     ports: Ports,
-    registry: RegistryPorts,
+    registry: HttpPorts,
+    http: HttpPorts,
     arguments: &'a Arguments,
     started: Instant,
 }
@@ -111,7 +115,7 @@ impl DevOptions<'_> {
     fn settings(&self, dir: &Path) -> Vec<(String, String)> {
         [
             tiered::settings(dir, self.arguments),
-            registry::settings(self.arguments),
+            http_ports::settings(self.arguments),
             self.arguments.overrides.clone(),
         ]
         .concat()
@@ -235,8 +239,8 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
         ));
     }
     let ports = Ports::of(arguments.port, layout)?;
-    let registry = RegistryPorts::of(arguments, layout.nodes, &ports.numbers)?;
-    let options = DevOptions { ports, registry, arguments, started };
+    let (registry, http) = HttpPorts::both(arguments, layout.nodes, &ports.numbers)?;
+    let options = DevOptions { ports, registry, http, arguments, started };
     let is_secured = arguments.secure || is_secured;
     // A test fixture may kill a node, so even a single node then needs its own process.
     let needs_child_process = is_secured || arguments.ephemeral && arguments.ready == Format::Json;
@@ -361,7 +365,8 @@ mod tests {
         let arguments = arguments(&[]);
         let options = || DevOptions {
             ports: Ports::of(19_092, layout).expect("ports"),
-            registry: RegistryPorts::default(),
+            registry: HttpPorts::default(),
+            http: HttpPorts::default(),
             arguments: &arguments,
             started: Instant::now(),
         };

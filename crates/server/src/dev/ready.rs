@@ -27,6 +27,9 @@ pub(super) struct ClusterState<'a> {
     /// The URLs of all brokers' schema registries, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) schema_registry_url: Option<String>,
+    /// The URLs of all brokers' HTTP APIs, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) http_url: Option<String>,
 }
 
 /// The state of a node in the JSON output.
@@ -150,6 +153,7 @@ mod tests {
             nodes: vec![node],
             dir: Path::new("/d"),
             schema_registry_url: None,
+            http_url: None,
         };
         let mut out = Vec::new();
         write(&mut out, &ReadyLine { cluster_state: &cluster_state, pid: 5, version: "0" }).unwrap();

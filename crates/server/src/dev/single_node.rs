@@ -11,7 +11,7 @@ use ottla_metadata::decide::Bootstrap;
 use rustix::process::{Signal, getpid, kill_process};
 
 use super::ready::{self, ClusterState, Format, NodeState};
-use super::{DataDir, DevOptions, registry, tiered};
+use super::{DataDir, DevOptions, tiered};
 use crate::signals::Signals;
 use crate::{logging, start};
 
@@ -29,6 +29,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     // Only a check: the node takes the lock itself.
     drop(super::lock_data_dir(dir)?);
     options.registry.check_free()?;
+    options.http.check_free()?;
     tiered::create_folder(dir, options.arguments)?;
     let ready = options.ready()?;
     logging::start(Some(&dir.join("server.log")), false).map_err(|e| e.to_string())?;
@@ -45,12 +46,15 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     }
     let schema_registry_url = running.node.schema_registry_url();
     options.registry.print(schema_registry_url.as_deref());
+    let http_url = running.node.http_url();
+    options.http.print(http_url.as_deref());
     outln!("  data         {}", data_dir.describe());
     outln!("  cluster id   {}\n", running.node.cluster_id());
     outln!("Try, with any Kafka client:");
     outln!("  kcat -b localhost:{} -L", port);
     outln!("  echo hello | kcat -b localhost:{} -t greetings -P", port);
     outln!("  kcat -b localhost:{} -t greetings -C -e\n", port);
+    super::http_ports::print_hint(running.node.http_url().as_deref());
     tiered::print_hints(dir, options.arguments, &format!("localhost:{port}"));
     super::print_build_notice();
     outln!("Ctrl-C stops the node; {}.", data_dir.after_shutdown());
@@ -72,6 +76,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
         dir,
         nodes: vec![own],
         schema_registry_url,
+        http_url,
     })?;
     on_lines(options.arguments.ready, options.arguments.until_eof);
     running.wait_and_stop(&mut signals)?;
@@ -121,12 +126,9 @@ fn config(
          group.initial.rebalance.delay.ms=0\n"
     );
     let ops_listener = options.ports.ops_listener().map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let registry = options.registry.numbers.iter().flat_map(|port| {
-        [(registry::LISTENER, format!("localhost:{port}")), (registry::SECURITY, "PLAINTEXT".to_owned())]
-    });
-    let registry = registry.map(|(key, value)| (key.to_owned(), value));
+    let http = options.registry.single_node_settings().into_iter().chain(options.http.single_node_settings());
     let settings: Vec<(String, String)> =
-        ops_listener.into_iter().chain(registry).chain(options.settings(Path::new(dir))).collect();
+        ops_listener.into_iter().chain(http).chain(options.settings(Path::new(dir))).collect();
     NodeConfig::load("ottla dev", text.as_bytes(), &settings).map(|l| l.config).map_err(|p| p.to_string())
 }
 

@@ -70,6 +70,7 @@ pub(super) fn serve(
     let ports = &options.ports.numbers;
     ports.iter().try_for_each(|port| check_port_free(*port))?;
     options.registry.check_free()?;
+    options.http.check_free()?;
     let binary =
         std::env::current_exe().map_err(|e| format!("cannot find the path of this executable: {e}"))?;
     let (sender, events) = channel();
@@ -78,6 +79,7 @@ pub(super) fn serve(
     let secrets = is_secured.then(|| Secrets::of(&data_dir.dir)).transpose()?;
     let topology = options.ports.apply_to(layout.topology());
     let topology = if options.registry.numbers.is_empty() { topology } else { topology.schema_registry() };
+    let topology = if options.http.numbers.is_empty() { topology } else { topology.http_api() };
     let topology = secrets.iter().fold(topology, |topology, secrets| secrets.secured(topology));
     // Temporary data does not need to survive a power loss.
     let unsynced = data_dir.temporary.iter().map(|_| ("ottla.disk.sync", "false"));
@@ -86,7 +88,7 @@ pub(super) fn serve(
     let settings = options.settings(&data_dir.dir);
     let topology = settings.iter().fold(topology, |topology, (key, value)| topology.with(key, value));
     let observer = secrets.as_ref().map_or(Observer::Plain, |secrets| Observer::Admin(secrets.admin()));
-    let all_ports = [&ports[..], &options.registry.numbers].concat();
+    let all_ports = [&ports[..], &options.registry.numbers, &options.http.numbers].concat();
     let mut cluster = Cluster::create_at(&binary, &data_dir.dir, topology, &all_ports).map_err(to_message)?;
     cluster.start_all().map_err(to_message)?;
     wait_ready(&mut cluster, &events, &observer)?;
@@ -200,6 +202,7 @@ fn print_banner(
     }
     let registry = cluster.schema_registry_url();
     options.registry.print(registry.as_deref());
+    options.http.print(cluster.http_url().as_deref());
     outln!("  data         {}", data_dir.describe());
     outln!("  cluster id   {}\n", cluster.cluster_id());
     for node in cluster.nodes() {
@@ -214,6 +217,7 @@ fn print_banner(
         outln!("  kcat -b {bootstrap} -L");
         outln!("  echo hello | kcat -b {first} -t greetings -P");
         outln!("  kcat -b {first} -t greetings -C -e\n");
+        super::http_ports::print_hint(cluster.http_url().as_deref());
     }
     super::tiered::print_hints(&data_dir.dir, options.arguments, first);
     super::print_build_notice();
@@ -306,6 +310,7 @@ fn watch(
                         .into_iter()
                         .chain(node.controller_port)
                         .chain(node.schema_registry_port)
+                        .chain(node.http_port)
                         .find(|p| check_port_free(*p).is_err())
                     {
                         print_event(&format!("cannot start node {id}: port {port} is taken"));

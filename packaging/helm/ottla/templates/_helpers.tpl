@@ -31,6 +31,11 @@ an earlier change never combines its own options with newer files.
 {{ with (.Values.apply).files }}{{ $.Release.Name }}-apply-{{ toJson . | sha256sum | trunc 8 }}{{ end }}
 {{- end }}
 
+{{/* The HTTP API's URL scheme, or nothing if it is disabled. */}}
+{{- define "ottla.httpScheme" -}}
+{{ if (.Values.http).enabled }}{{ ternary "https" "http" (not (empty .Values.tls.secretName)) }}{{ end }}
+{{- end }}
+
 {{/* The registry's URL scheme, or nothing if it is disabled. With --reuse-values, an older release lacks the key. */}}
 {{- define "ottla.registryScheme" -}}
 {{ if (.Values.schemaRegistry).enabled }}{{ ternary "https" "http" (not (empty .Values.tls.secretName)) }}{{ end }}

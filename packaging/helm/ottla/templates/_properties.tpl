@@ -60,6 +60,13 @@ ottla.ops.anonymous={{ ternary "all" "local" (and $values.console.enabled $value
 {{- $name := printf "%s-console" $root.Release.Name }}{{ $namespaced := printf "%s.%s" $name $root.Release.Namespace }}
 ottla.ops.hosts={{ list $name $namespaced (printf "%s.svc" $namespaced) (printf "%s.%s" $name (include "ottla.domain" $root)) $values.console.ingress.host | compact | join "," }}
 {{- end }}
+{{- if and $pool.isBroker (include "ottla.httpScheme" $root) }}
+ottla.http.listener=0.0.0.0:8082
+ottla.http.security.listener.name=CLIENT
+{{- with $root.Values.http.corsOrigins }}
+ottla.http.cors.origins={{ join "," . }}
+{{- end }}
+{{- end }}
 {{- if and $pool.isBroker (include "ottla.registryScheme" $root) }}
 ottla.schema.registry.listener=0.0.0.0:8081
 ottla.schema.registry.security.listener.name=CLIENT

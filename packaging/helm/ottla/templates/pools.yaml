@@ -100,6 +100,9 @@ spec:
             {{- if $pool.isBroker }}
             - {name: internal, containerPort: 9091}
             - {name: client, containerPort: 9092}
+            {{- if include "ottla.httpScheme" $ }}
+            - {name: http-api, containerPort: 8082}
+            {{- end }}
             {{- if include "ottla.registryScheme" $ }}
             - {name: registry, containerPort: 8081}
             {{- end }}

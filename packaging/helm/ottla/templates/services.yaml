@@ -31,6 +31,9 @@ spec:
   ports:
     - {name: tcp-client, port: 9092}
     - {name: tcp-internal, port: 9091}
+    {{- with include "ottla.httpScheme" . }}
+    - {name: {{ . }}-api, appProtocol: {{ . }}, port: 8082}
+    {{- end }}
     {{- with include "ottla.registryScheme" . }}
     - {name: {{ . }}-registry, appProtocol: {{ . }}, port: 8081}
     {{- end }}

@@ -18,6 +18,7 @@
     {{- if $.Values.tls.secretName }}{{ $owned = print $owned "|ssl\\.(key|trust)store\\..*" }}{{ end }}
     {{- if $.Values.scram.secretName }}{{ $owned = print $owned "|super\\.users|authorizer\\.class\\.name|sasl\\.mechanism\\..*" }}{{ end }}
     {{- if include "ottla.registryScheme" $ }}{{ $owned = print $owned "|ottla\\.schema\\.registry\\.(listener|security\\.listener\\.name)" }}{{ end }}
+    {{- if include "ottla.httpScheme" $ }}{{ $owned = print $owned "|ottla\\.http\\.(listener|security\\.listener\\.name|cors\\.origins)" }}{{ end }}
     {{- if $.Values.rack.enabled }}{{ $owned = print $owned "|broker\\.rack" }}{{ end }}
     {{- if $.Values.tieredStorage.url }}{{ $owned = print $owned "|ottla\\.tiered\\.url|rsm\\.config\\.storage\\.s3\\.(region|endpoint\\.url)" }}{{ end }}
     {{- if regexMatch (printf "^(%s)$" $owned) $key }}

@@ -13,8 +13,9 @@ use ottla_security::authorizer::opa::RequestInfo;
 use ottla_security::authorizer::{Access, Operation as Acl, Resource};
 use parking_lot::Mutex;
 
-use super::connections::Client;
+use super::Registry;
 use super::exchange::unavailable;
+use crate::http_port::Client;
 use crate::registry::store::auditing;
 use crate::security::opa::{Opa, Undecided};
 
@@ -95,7 +96,7 @@ fn is_allowed(access: &Access, operation: Operation, subject: Option<&str>) -> b
 
 /// Executes a request with the permissions of `principal`. `agent` names the client's program in the audit log.
 pub(super) async fn execute(
-    client: &Client,
+    (registry, client): (&Registry, &Client),
     principal: Principal,
     agent: &str,
     request: Request,
@@ -105,28 +106,35 @@ pub(super) async fn execute(
     let writer = (access == ottla_registry::Access::Write).then(caller);
     // The request is consumed, and may be large.
     let denial = client.shared.node.authorization.as_ref().map(|_| auditing::event(caller(), &request, 403));
-    let response = execute_as(client, principal.clone(), writer, request).await;
+    let response = execute_as((registry, client), principal.clone(), writer, request).await;
     if let Some(denial) = denial.filter(|_| response.status == 403) {
-        client.shared.node.store.audit_log.record(denial);
+        client.shared.node.audit.record(denial);
     }
     response
 }
 
 async fn execute_as(
-    client: &Client,
+    (registry, client): (&Registry, &Client),
     principal: Principal,
     writer: Option<Caller>,
     request: Request,
 ) -> Response {
-    let store = &client.shared.node.store;
+    let store = &registry.store;
     let Some(authorization) = &client.shared.node.authorization else {
-        return store.execute(request, client.shared.unrestricted.clone(), writer).await;
+        return store.execute(request, registry.unrestricted.clone(), writer).await;
     };
     let (authorizer, acls) = (authorization.authorizer.clone(), authorization.acls());
-    let access =
-        Access { authorizer, acls, principal, host: client.host.clone(), api: API, client_id: String::new() };
+    let access = Access {
+        authorizer,
+        acls,
+        principal,
+        host: client.host.clone(),
+        api: API,
+        client_id: String::new(),
+        keeps_http_state: false,
+    };
     if let Some(opa) = authorization.opa.as_ref().filter(|_| !access.is_super()) {
-        let executed = Box::pin(execute_with_opa(client, opa, &access, writer, request)).await;
+        let executed = Box::pin(execute_with_opa((registry, client), opa, &access, writer, request)).await;
         return executed.unwrap_or_else(|why| {
             unavailable(&format!("Open Policy Agent could not authorize the request: {why}"))
         });
@@ -140,7 +148,7 @@ async fn execute_as(
 /// The registry's checks cannot wait for OPA, so a decision that is not cached counts as a denial. The denied checks are
 /// then sent to OPA, and the request runs again if it allows one of them.
 async fn execute_with_opa(
-    client: &Client,
+    (registry, client): (&Registry, &Client),
     opa: &Arc<Opa>,
     access: &Access,
     writer: Option<Caller>,
@@ -158,8 +166,7 @@ async fn execute_with_opa(
         // Outside its attempt, the clone denies what is not decided.
         let access = decisions.settle(0, Access::clone).await?;
         let permissions = Permissions::of(access, MAX_DENIALS);
-        let response =
-            client.shared.node.store.execute(request.clone(), permissions.clone(), writer.clone()).await;
+        let response = registry.store.execute(request.clone(), permissions.clone(), writer.clone()).await;
         // A write that was not rejected may have taken effect, so it must not run again.
         let is_final = match request.access() {
             ottla_registry::Access::Write => !(400..500).contains(&response.status),

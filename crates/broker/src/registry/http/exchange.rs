@@ -1,55 +1,26 @@
-//! One request and its response: the checks in their order, and the limits on bodies.
-
-use std::sync::Arc;
-use std::time::Duration;
+//! One request and its response: the checks in their order.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Body, Incoming};
+use http_body_util::Full;
+use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT, CONNECTION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use ottla_registry::{Access, MAX_BODY_BYTES, Request, Response};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use ottla_http::{BodyError, SMALL_BODY_BYTES};
+use ottla_registry::{Access, Request, Response};
 
-use super::connections::Client;
-use super::{authentication, authorization, browsers};
+use super::{Registry, authorization};
+use crate::http_port::authentication::{self, Rejection};
+use crate::http_port::{Client, browsers};
 
-/// The time in which a request's body must arrive.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// A body up to this size needs no reserved memory, and is parsed on the server's thread.
-const SMALL_BODY_BYTES: usize = 32 << 10;
-/// The memory of all larger bodies together.
-const REQUEST_MEMORY_BYTES: usize = 64 << 20;
-const RESPONSE_MEMORY_BYTES: usize = 256 << 20;
-
-/// The memory for large bodies, with one permit for each byte.
-pub(super) struct Memory {
-    requests: Arc<Semaphore>,
-    responses: Arc<Semaphore>,
-}
-
-impl Default for Memory {
-    fn default() -> Memory {
-        let [requests, responses] =
-            [REQUEST_MEMORY_BYTES, RESPONSE_MEMORY_BYTES].map(|bytes| Arc::new(Semaphore::new(bytes)));
-        Memory { requests, responses }
-    }
-}
-
-/// A body with the memory that is reserved for it.
-#[derive(Default)]
-struct Reserved<T> {
-    bytes: T,
-    permit: Option<OwnedSemaphorePermit>,
-}
-
-impl AsRef<[u8]> for Reserved<Bytes> {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+fn body_error(error: BodyError) -> Response {
+    match error {
+        BodyError::TooLarge(_) => Response::error(41301, &error.to_string()),
+        BodyError::Malformed => Response::error(40001, &error.to_string()),
+        BodyError::TimedOut(_) => Response::error(40801, &error.to_string()),
+        BodyError::RequestsFull | BodyError::ResponsesFull => unavailable(&error.to_string()),
     }
 }
 
@@ -60,13 +31,16 @@ pub(super) fn unavailable(why: &str) -> Response {
 
 /// Serves a request. Also returns its kind, for the metrics.
 pub(super) async fn respond(
+    registry: &Registry,
     client: &Client,
     request: hyper::Request<Incoming>,
 ) -> (Access, hyper::Response<Full<Bytes>>) {
     let ((head, body), mut access) = (request.into_parts(), Access::None);
-    let response = process(client, &head, body, &mut access).await;
-    let Response { status, body, .. } =
-        response.and_then(|it| reserve(it, &client.shared.memory.responses)).unwrap_or_else(|error| error);
+    let response = process(registry, client, &head, body, &mut access).await.and_then(|mut response| {
+        response.body = registry.memory.hold(std::mem::take(&mut response.body)).map_err(body_error)?;
+        Ok(response)
+    });
+    let Response { status, body, .. } = response.unwrap_or_else(|error| error);
     let mut response = hyper::Response::new(Full::new(body));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = response.headers_mut();
@@ -74,7 +48,7 @@ pub(super) async fn respond(
     headers.insert(X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
     if status == 401 {
         for challenge in authentication::challenges(client) {
-            headers.append(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+            headers.append(WWW_AUTHENTICATE, challenge);
         }
     } else if matches!(status, 408 | 413) {
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -84,6 +58,7 @@ pub(super) async fn respond(
 
 /// No body is read before the client is authenticated.
 async fn process(
+    registry: &Registry,
     client: &Client,
     head: &Parts,
     body: Incoming,
@@ -95,29 +70,25 @@ async fn process(
     if !shared.wait_until_ready().await {
         return Err(unavailable("this broker is starting"));
     }
-    let principal = authentication::authenticate(client, &head.headers).await?;
+    let principal =
+        authentication::authenticate(client, &head.headers).await.map_err(|rejection| match rejection {
+            Rejection::Unauthenticated(why) => Response::error(40101, why),
+            Rejection::Overloaded(why) => unavailable(why),
+        })?;
+    let mut received = registry.memory.buffer();
+    received.read(body).await.map_err(body_error)?;
     // The parsed request is as large as the body, so the memory stays reserved.
-    let Reserved { bytes, permit: _permit } = if body.is_end_stream() {
-        Reserved::default()
-    } else {
-        let read = timeout(BODY_TIMEOUT, read(body, &shared.memory.requests)).await;
-        read.map_err(|_| {
-            Response::error(
-                40801,
-                &format!("the request's body did not arrive within {} s", BODY_TIMEOUT.as_secs()),
-            )
-        })??
-    };
+    let bytes = received.into_bytes();
     let request = if bytes.len() <= SMALL_BODY_BYTES {
         parse(head, &bytes)?
     } else {
-        let head = head.clone();
-        let parsed = shared.parsers.run(move || parse(&head, &bytes)).await;
+        let (head, bytes) = (head.clone(), bytes.clone());
+        let parsed = registry.parsers.run(move || parse(&head, &bytes)).await;
         parsed.ok_or_else(|| unavailable("too many large requests are waiting"))??
     };
     *access = request.access();
     let agent = head.headers.get(hyper::header::USER_AGENT).and_then(|value| value.to_str().ok());
-    Ok(authorization::execute(client, principal, agent.unwrap_or_default(), request).await)
+    Ok(authorization::execute((registry, client), principal, agent.unwrap_or_default(), request).await)
 }
 
 fn parse(head: &Parts, body: &[u8]) -> Result<Request, Response> {
@@ -126,48 +97,6 @@ fn parse(head: &Parts, body: &[u8]) -> Result<Request, Response> {
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
     let content_type = head.headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or("?"));
     Request::parse(method, target, content_type, body)
-}
-
-/// Reads a body. Memory is reserved as the bytes arrive, so a client cannot hold it by announcing a length.
-async fn read<B: Body<Data = Bytes> + Unpin>(
-    mut body: B,
-    memory: &Arc<Semaphore>,
-) -> Result<Reserved<Vec<u8>>, Response> {
-    let too_large =
-        || Response::error(41301, &format!("the request's body is larger than {} MiB", MAX_BODY_BYTES >> 20));
-    if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
-        return Err(too_large());
-    }
-    let mut read = Reserved::<Vec<u8>>::default();
-    while let Some(frame) = body.frame().await {
-        let frame =
-            frame.map_err(|_| Response::error(40001, "the request's body is incomplete or malformed"))?;
-        let Ok(data) = frame.into_data() else { continue };
-        let size = read.bytes.len() + data.len();
-        if size > MAX_BODY_BYTES {
-            return Err(too_large());
-        }
-        if size > SMALL_BODY_BYTES {
-            let more = memory.clone().try_acquire_many_owned(data.len() as u32);
-            let mut more = more.map_err(|_| unavailable("too many large requests are in progress"))?;
-            read.permit.take().into_iter().for_each(|held| more.merge(held));
-            read.permit = Some(more);
-        }
-        read.bytes.extend_from_slice(&data);
-    }
-    Ok(read)
-}
-
-/// Reserves the memory of a large response until it is written, so that clients that do not read cannot pile them up.
-fn reserve(mut response: Response, memory: &Arc<Semaphore>) -> Result<Response, Response> {
-    if response.body.len() > SMALL_BODY_BYTES {
-        let permit =
-            memory.clone().try_acquire_many_owned(response.body.len().min(RESPONSE_MEMORY_BYTES) as u32);
-        let permit = permit.map_err(|_| unavailable("too many large responses have not been read"))?;
-        response.body =
-            Bytes::from_owner(Reserved { bytes: std::mem::take(&mut response.body), permit: Some(permit) });
-    }
-    Ok(response)
 }
 
 /// Returns the first of the API's media types that the client names in Accept, or else the preferred one.
@@ -181,31 +110,6 @@ fn media_type(headers: &HeaderMap) -> HeaderValue {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn large_bodies_share_the_memory_and_small_ones_need_none() {
-        let memory = Arc::new(Semaphore::new(3 * SMALL_BODY_BYTES));
-        let send = async |size: usize| {
-            read(Full::new(Bytes::from(vec![0; size])), &memory).await.map_err(|error| error.status)
-        };
-        let held = send(2 * SMALL_BODY_BYTES).await.unwrap();
-        assert_eq!(send(2 * SMALL_BODY_BYTES).await.err(), Some(503));
-        assert_eq!(send(SMALL_BODY_BYTES).await.unwrap().bytes.len(), SMALL_BODY_BYTES);
-        assert_eq!(send(MAX_BODY_BYTES + 1).await.err(), Some(413));
-        drop(held);
-        assert!(send(2 * SMALL_BODY_BYTES).await.is_ok());
-    }
-
-    #[test]
-    fn a_large_response_holds_its_memory_until_its_bytes_are_dropped() {
-        let memory = Arc::new(Semaphore::new(3 * SMALL_BODY_BYTES));
-        let mut large = Response::error(40401, "");
-        large.body = vec![0; 2 * SMALL_BODY_BYTES].into();
-        let unread = reserve(large.clone(), &memory).unwrap().body;
-        assert_eq!(reserve(large.clone(), &memory).unwrap_err().status, 503);
-        drop(unread);
-        assert_eq!(reserve(large.clone(), &memory), Ok(large));
-    }
 
     #[test]
     fn the_media_type_follows_accept() {

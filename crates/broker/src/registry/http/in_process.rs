@@ -1,4 +1,4 @@
-//! Requests of the node's console, which has authenticated their user itself. They are authorized like those from the port.
+//! Requests of the node's console and HTTP API, which have authenticated their user. They are authorized like those from the port.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
@@ -8,28 +8,29 @@ use ottla_security::Principal;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use super::connections::Client;
 use super::exchange::unavailable;
-use super::{RegistryServer, Shared, authorization};
+use super::{Registry, RegistryServer, authorization};
+use crate::http_port::Client;
 
 /// The state and the thread of a server that has started.
-pub(super) struct Started(pub(super) Weak<Shared>, pub(super) Handle);
+pub(super) struct Started(pub(super) Weak<Registry>, pub(super) Handle);
+
+/// The principal, which is `None` for `ANONYMOUS`, its address, and the name of its program in the audit log.
+type Caller = (Option<Principal>, IpAddr, &'static str);
 
 impl RegistryServer {
     /// Starts a request on the server's thread, and returns a future of its status and body. Dropping the future cancels the
     /// request, as closing a connection does, so the caller's own limits bound the number of requests.
     pub(crate) fn call(
         &self,
-        (user, address): (Option<&str>, IpAddr),
+        caller: Caller,
         (method, target, body): (&str, &str, String),
     ) -> impl Future<Output = (u16, String)> + Send + use<> {
         let mut task = JoinSet::new();
-        if let Some(Started(shared, runtime)) = self.started.get()
-            && let Some(shared) = shared.upgrade()
+        if let Some(Started(registry, runtime)) = self.started.get()
+            && let Some(registry) = registry.upgrade()
         {
-            let (method, target) = (method.to_owned(), target.to_owned());
-            let principal = user.filter(|user| !user.is_empty()).map(Principal::user);
-            task.spawn_on(execute(shared, principal, address, (method, target, body)), runtime);
+            task.spawn_on(execute(registry, caller, (method.to_owned(), target.to_owned(), body)), runtime);
         }
         async move {
             let response = match task.join_next().await {
@@ -42,15 +43,14 @@ impl RegistryServer {
 }
 
 async fn execute(
-    shared: Arc<Shared>,
-    principal: Option<Principal>,
-    address: IpAddr,
+    registry: Arc<Registry>,
+    (principal, address, agent): Caller,
     (method, target, body): (String, String, String),
 ) -> Result<Response, Response> {
-    if !*shared.is_ready.borrow() {
+    if !registry.port.is_ready() {
         return Err(unavailable("this broker is starting"));
     }
-    if principal.is_none() && shared.security.is_some() {
+    if principal.is_none() && registry.port.security.is_some() {
         return Err(Response::error(40101, "the schema registry requires authentication"));
     }
     if body.len() > MAX_BODY_BYTES {
@@ -63,17 +63,17 @@ async fn execute(
         Request::parse(&method, &target, None, &[])?
     } else {
         let parse = move || Request::parse(&method, &target, Some("application/json"), body.as_bytes());
-        shared
+        registry
             .parsers
             .run(parse)
             .await
             .ok_or_else(|| unavailable("too many large requests are waiting"))??
     };
-    let client = Client::new(shared, SocketAddr::new(address, 0), Principal::anonymous());
+    let client = Client::new(registry.port.clone(), SocketAddr::new(address, 0), Principal::anonymous());
     Ok(authorization::execute(
-        &client,
+        (&registry, &client),
         principal.unwrap_or_else(Principal::anonymous),
-        "ottla-console",
+        agent,
         request,
     )
     .await)

@@ -362,7 +362,7 @@ mod tests {
                 assert_eq!(node_key(key.name).map(|found| found.doc), Some(key.doc));
             }
         }
-        assert_eq!(node_keys().len(), 436);
+        assert_eq!(node_keys().len(), 447);
         assert!(node_key("nothing").is_none());
     }
 

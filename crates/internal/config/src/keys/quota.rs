@@ -33,6 +33,28 @@ keys! {
         "Length in ms of a sample window for rate and average metrics.";
     Boolean internal "ottla.audit.enable" = "true", Any, Medium, ReadOnly, Served,
         "Not in Kafka. Record the administrative changes, failed authentications and denied requests that this node receives in the topic __ottla_audit.";
+    Boolean internal "ottla.http.cleartext.credentials.enable" = "false", Any, Low, ReadOnly, Served,
+        "Not in Kafka. Whether the HTTP API accepts passwords and tokens without TLS on an address other than loopback.";
+    Int internal "ottla.http.consumer.idle.ms" = "300000", AtLeast(1000.0), Low, ReadOnly, Served,
+        "Not in Kafka. Time in ms after which an unused consumer instance of the HTTP API is deleted.";
+    List internal "ottla.http.cors.origins" = "", ANY_LIST, Low, ReadOnly, Served,
+        "Not in Kafka. The origins of the web pages that may use the HTTP API, such as https://app.example.com, or * for all.";
+    String internal "ottla.http.listener" = null, NonEmpty, Medium, ReadOnly, Served,
+        "Not in Kafka. host:port on which this broker serves the HTTP API. It is disabled if this is unset or off. Set it on every broker or on none.";
+    Int internal "ottla.http.max.body.bytes" = "16777216", Between(1024.0, 67108864.0), Low, ReadOnly, Served,
+        "Not in Kafka. Maximum size of a request's body in the HTTP API, before and after decompression.";
+    Int internal "ottla.http.max.connections" = "4096", AtLeast(1.0), Low, ReadOnly, Served,
+        "Not in Kafka. Maximum number of connections to this broker's HTTP API.";
+    Int internal "ottla.http.max.consumers" = "1024", AtLeast(0.0), Low, ReadOnly, Served,
+        "Not in Kafka. Maximum number of the HTTP API's consumer instances, queues, streams and reads on this broker.";
+    Int internal "ottla.http.max.consumers.per.principal" = "256", AtLeast(0.0), Low, ReadOnly, Served,
+        "Not in Kafka. Like ottla.http.max.consumers, for each principal.";
+    Int internal "ottla.http.max.idempotency.keys" = "4000000", AtLeast(0.0), Low, ReadOnly, Served,
+        "Not in Kafka. Maximum number of idempotency keys that the cluster remembers. One principal may have half of them. Use the same value on every broker.";
+    String internal "ottla.http.security.listener.name" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The listener whose certificates, users and token issuer the HTTP API uses. Required if the broker has an authorizer or a listener with TLS or SASL.";
+    String internal "ottla.http.url" = null, NonEmpty, Low, ReadOnly, Served,
+        "Not in Kafka. The URL at which clients reach the HTTP API, for the links in its responses. By default they follow the Host header.";
     String internal "ottla.metrics.names" = "strimzi", OneOf(&["strimzi", "confluent", "strimzi-reporter"]), Low, ReadOnly, Served,
         "Not in Kafka. The spelling of Kafka's metric names in /metrics: that of Strimzi's JMX exporter rules, of Confluent's, or of the Strimzi Metrics Reporter.";
     List internal "ottla.ops.hosts" = "", ANY_LIST, Low, ReadOnly, Served,
@@ -44,7 +66,7 @@ keys! {
     Boolean internal "ottla.ops.read.only" = "false", Any, Low, ReadOnly, Served,
         "Not in Kafka. Whether the console and its API reject every change.";
     String internal "ottla.ops.schema.registry.url" = null, NonEmpty, Low, ReadOnly, Served,
-        "Not in Kafka. The address of a schema registry with Confluent's API. The console uses it to show and produce Avro, Protobuf and JSON Schema records.";
+        "Not in Kafka. The address of a schema registry with Confluent's API. The console and the HTTP API use it to read and produce Avro, Protobuf and JSON Schema records.";
     Password internal "ottla.ops.schema.registry.user.info" = null, Any, Low, ReadOnly, Served,
         "Not in Kafka. user:password for the schema registry, if it requires basic authentication.";
     String internal "ottla.schema.registry.checkpoint" = null, Any, Low, ClusterWide, Served,

@@ -84,7 +84,7 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
             }
         } else if opa::is_key(settings, name) {
             out.extend(opa::warning(settings, name));
-        } else if crate::policy::is_key(name) || super::schema_registry::is_key(name) {
+        } else if crate::policy::is_key(name) || super::http_port::is_key(name) {
             // An unknown key of a policy or of the schema registry is an error.
         } else if AUTHORIZER_KEYS.contains(&name) {
             if settings.text("authorizer.class.name").is_none_or(|class| class.is_empty()) {
@@ -377,6 +377,7 @@ pub(super) fn unserved(config: &NodeConfig) -> Vec<Problem> {
         out.push(classes::authorizer(settings, &class));
     }
     out.extend(config.schema_registry().err().into_iter().flat_map(|problems| problems.errors));
+    out.extend(config.http_api().err().into_iter().flat_map(|problems| problems.errors));
     out.extend(config.opa().err().into_iter().flat_map(|problems| problems.errors));
     out.extend(
         config.listeners.bound.iter().filter_map(|listener| listener_security_error(settings, listener)),

@@ -6,6 +6,7 @@
 mod advice;
 mod build;
 mod classes;
+mod http_port;
 mod legacy;
 mod listeners;
 mod load;
@@ -18,6 +19,7 @@ mod schema_registry;
 pub(crate) mod tiered;
 
 pub use advice::fault_tolerance;
+pub use http_port::HttpPortConfig;
 pub use legacy::{Migration, migrate};
 pub use listeners::Listeners;
 pub use load::{Loaded, environment_key};

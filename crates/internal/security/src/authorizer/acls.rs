@@ -1,6 +1,6 @@
 //! An index of the cluster's ACLs, by resource and principal.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_base::cidr::Cidr;
@@ -262,6 +262,14 @@ impl Acls {
             }
         }
         found
+    }
+
+    /// Returns the principals of the ACLs that name a host.
+    pub fn principals_with_hosts(&self) -> HashSet<String> {
+        let resources =
+            self.by_kind.values().flat_map(|kind| kind.literal.values().chain(kind.prefixed.values()));
+        let all = resources.flat_map(|entries| &entries.parsed).map(|parsed| &parsed.entry);
+        all.filter(|entry| entry.host != "*").map(|entry| entry.principal.clone()).collect()
     }
 
     /// Whether ACLs that name hosts give the principal less at `host` than at some other address.

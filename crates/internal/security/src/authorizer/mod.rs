@@ -243,6 +243,8 @@ pub struct Access {
     pub api: ApiKey,
     /// The request's client ID, for [`Authorizer::on_denial`].
     pub client_id: String,
+    /// Whether a broker's HTTP API makes the request for the principal, and may add its own state to it.
+    pub keeps_http_state: bool,
 }
 
 impl Access {
@@ -252,11 +254,21 @@ impl Access {
         self.authorizer.super_users.contains(&self.principal)
     }
 
+    /// Returns whether a resource is the HTTP API's state topic or one of its transactional IDs, and the request may use it.
+    fn is_http_state(&self, on: Resource<'_>) -> bool {
+        self.keeps_http_state
+            && match on {
+                Resource::Topic(name) => name == ottla_base::HTTP_TOPIC,
+                Resource::TransactionalId(id) => id.starts_with(ottla_base::HTTP_TOPIC),
+                _ => false,
+            }
+    }
+
     /// Returns the rule that decides the operation. Nothing is logged. A decision of OPA is returned as
     /// [`Rule::DefaultAllow`] or [`Rule::DefaultDeny`].
     #[must_use]
     pub fn rule<'a>(&'a self, operation: Operation, on: Resource<'a>) -> Rule<'a> {
-        if self.is_super() {
+        if self.is_super() || self.is_http_state(on) {
             return Rule::SuperUser;
         }
         if self.acls.are_unknown() {
@@ -273,7 +285,7 @@ impl Access {
 
     /// Decides and logs. A denial is logged only if `denial_log` is given.
     fn decide(&self, operation: Operation, on: Resource<'_>, denial_log: Option<&Audit>) -> bool {
-        if let Some(opa) = self.opa() {
+        if let Some(opa) = self.opa().filter(|_| !self.is_http_state(on)) {
             let purpose = if denial_log.is_some() { Purpose::Require } else { Purpose::Filter };
             let decision = opa.decide(operation, on, purpose);
             if let Ok(is_allowed) = decision {

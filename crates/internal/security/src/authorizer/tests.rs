@@ -49,6 +49,7 @@ fn access(user: &str, acls: Acls) -> Access {
         audit: Box::new(|_| ()),
     };
     Access {
+        keeps_http_state: false,
         authorizer: Arc::new(authorizer),
         acls: Arc::new(acls),
         principal: Principal::user(user),

@@ -3,7 +3,7 @@
 
 mod batches;
 mod dev;
-mod dev_cluster;
+pub mod dev_cluster;
 pub mod directories;
 mod frames;
 mod misuse;

@@ -187,6 +187,7 @@ impl World {
         }
         let Person { principal, host, .. } = &self.principals[person];
         let access = Access {
+            keeps_http_state: false,
             authorizer: self.authorizer.clone(),
             acls: process.acls.clone(),
             principal: principal.clone(),

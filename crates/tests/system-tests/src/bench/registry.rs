@@ -150,7 +150,7 @@ fn peer(command: &str, rounds: usize) -> Result<Vec<Comparison>> {
             while start.elapsed() < RUN_TIME {
                 number += 1;
                 let line = format!("POST /subjects/events-{number}-value/versions");
-                connection.send(&api.request(&line, &body(&avro(&format!("Event{number}"), 10))))?;
+                connection.send(api.request(&line, &body(&avro(&format!("Event{number}"), 10))))?;
                 ids.push(connection.receive()?.id()?);
             }
             Ok(ids)

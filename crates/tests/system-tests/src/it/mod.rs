@@ -14,6 +14,7 @@ mod damage;
 mod disaster;
 mod fixtures;
 mod grpc;
+mod http_api;
 mod images;
 mod isolation;
 mod kerberos;
@@ -99,6 +100,8 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("registry-faults", registry::faults, &[]),
     group("registry-clients", registry::clients, registry::CLIENTS_NEED),
     group("registry-connect", registry::connect, registry::CONNECT_NEEDS),
+    group("http", http_api::run, &[]),
+    group("http-failover", http_api::failover::run, &[]),
     group("share-groups", share_groups::run, share_groups::NEEDS),
     group("fixtures", fixtures::run, fixtures::NEEDS),
     group("streams-groups", streams_groups::run, streams_groups::NEEDS),
@@ -162,7 +165,16 @@ fn as_root(tally: &mut Tally, _: System) {
 const SETS: &[(&str, &[&str])] = &[
     (
         "features",
-        &["as-root", "grpc", "compaction", "security", "consumer-groups", "registry", "disaster-recovery"],
+        &[
+            "as-root",
+            "grpc",
+            "compaction",
+            "security",
+            "consumer-groups",
+            "registry",
+            "http",
+            "disaster-recovery",
+        ],
     ),
     (
         "clusters",
@@ -177,6 +189,7 @@ const SETS: &[(&str, &[&str])] = &[
             "cluster-transactions",
             "damage",
             "nodes",
+            "http-failover",
         ],
     ),
     ("tiered-faults", &["tiered", "tiered-faults"]),

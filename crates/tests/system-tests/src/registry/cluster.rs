@@ -89,6 +89,15 @@ impl Dev {
         Api::on(self.first_registry_port + node as u16 - 1)
     }
 
+    /// Returns the HTTP API of a node.
+    pub fn http(&self, node: i32) -> Api {
+        let url = self.state["http_url"].as_str().and_then(|urls| urls.split(',').nth(node as usize - 1));
+        Api::on(
+            url.and_then(|url| url.rsplit(':').next()?.parse().ok())
+                .expect("ottla dev prints a URL for each node"),
+        )
+    }
+
     pub fn apis(&self) -> [Api; 3] {
         NODES.map(|node| self.api(node))
     }

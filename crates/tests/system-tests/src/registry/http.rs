@@ -1,4 +1,4 @@
-//! A small HTTP/1.1 client for a registry on this machine.
+//! A small HTTP/1.1 client for a registry or an HTTP API on this machine.
 
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -15,10 +15,17 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 pub struct Response {
     pub status: u16,
+    /// The lines of the headers.
+    pub headers: String,
     pub body: Vec<u8>,
 }
 
 impl Response {
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let mut all = self.headers.lines().filter_map(|line| line.split_once(':'));
+        all.find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
+    }
+
     pub fn json(&self) -> Result<Value> {
         serde_json::from_slice(&self.body).with_context(|| format!("the response is not JSON: {self}"))
     }
@@ -62,33 +69,44 @@ impl Connection {
         Ok(Connection { stream: BufReader::new(frame::connect(port, TIMEOUT)?), line: String::new() })
     }
 
-    pub fn send(&mut self, request: &str) -> Result<()> {
-        self.stream.get_mut().write_all(request.as_bytes()).context("failed to send a request")
+    pub fn send(&mut self, request: impl AsRef<[u8]>) -> Result<()> {
+        self.stream.get_mut().write_all(request.as_ref()).context("failed to send a request")
     }
 
     pub fn receive(&mut self) -> Result<Response> {
-        let status = self.line()?.get(9..12).context("the response has no status")?.parse()?;
-        let (mut length, mut is_chunked) = (0, false);
-        while let Some((name, value)) = self.line()?.split_once(':') {
-            if name.eq_ignore_ascii_case("content-length") {
-                length = value.trim().parse()?;
+        let mut response = self.receive_head()?;
+        if response.header("transfer-encoding").is_some() {
+            while let Some(chunk) = self.receive_chunk()? {
+                response.body.extend(chunk);
             }
-            is_chunked |= name.eq_ignore_ascii_case("transfer-encoding");
+        } else {
+            response.body = self.bytes(response.header("content-length").map_or(Ok(0), str::parse)?)?;
         }
-        let mut body = self.bytes(length)?;
-        while is_chunked {
-            let length = usize::from_str_radix(self.line()?, 16)?;
-            body.extend(self.bytes(length)?);
-            self.line()?;
-            is_chunked = length > 0;
+        Ok(response)
+    }
+
+    /// Reads a response without its body.
+    pub fn receive_head(&mut self) -> Result<Response> {
+        let status = self.line()?.get(9..12).context("the response has no status")?.parse()?;
+        let mut headers = String::new();
+        while !self.line()?.is_empty() {
+            headers.push_str(&self.line);
         }
-        Ok(Response { status, body })
+        Ok(Response { status, headers, body: Vec::new() })
+    }
+
+    /// Reads the next chunk of a body, or its end.
+    pub fn receive_chunk(&mut self) -> Result<Option<Vec<u8>>> {
+        let length = usize::from_str_radix(self.line()?, 16)?;
+        let chunk = self.bytes(length)?;
+        self.line()?;
+        Ok((length > 0).then_some(chunk))
     }
 
     fn line(&mut self) -> Result<&str> {
         self.line.clear();
         let count = self.stream.read_line(&mut self.line).context("no response")?;
-        ensure!(count > 0, "the registry closed the connection");
+        ensure!(count > 0, "the server closed the connection");
         Ok(self.line.trim_end())
     }
 
@@ -127,10 +145,28 @@ impl Api {
         format!("{head}Content-Type: {MEDIA_TYPE}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
     }
 
+    /// Encodes a request with any headers and body.
+    pub fn raw_request(self, line: &str, headers: &[&str], body: &[u8]) -> Vec<u8> {
+        let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
+        let head = format!(
+            "{line} HTTP/1.1\r\nHost: localhost:{}\r\n{headers}Content-Length: {}\r\n\r\n",
+            self.port,
+            body.len()
+        );
+        [head.as_bytes(), body].concat()
+    }
+
+    /// Sends such a request once, on a new connection.
+    pub fn send(self, line: &str, headers: &[&str], body: impl AsRef<[u8]>) -> Result<Response> {
+        let mut connection = Connection::open(self.port)?;
+        connection.send(self.raw_request(line, headers, body.as_ref()))?;
+        connection.receive()
+    }
+
     /// Sends a request once, on a new connection.
     pub fn once(self, line: &str, body: &Value) -> Result<Response> {
         let mut connection = Connection::open(self.port)?;
-        connection.send(&self.request(line, body))?;
+        connection.send(self.request(line, body))?;
         connection.receive()
     }
 

@@ -117,6 +117,7 @@ pub(super) fn access(
 ) -> Access {
     let (authorizer, acls) = (authorizer.clone(), acls.clone());
     Access {
+        keeps_http_state: false,
         authorizer,
         acls,
         principal,

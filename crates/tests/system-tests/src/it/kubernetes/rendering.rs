@@ -30,6 +30,7 @@ pub fn run(tally: &mut Tally, _: System) {
     tally.check("only the nodes' targets have the label that OttlaClusterDown selects", target_label);
     tally.check("a Job applies its own files, and deletes only if the values say so", apply);
     tally.check("only brokers serve the schema registry, with the security of the client listener", registry);
+    tally.check("the HTTP API is off by default, and has the security of the client listener", http_api);
     tally
         .check("one backup runs with the cluster's security, and only prune has its own credentials", backup);
 }
@@ -93,6 +94,25 @@ fn target_label() -> Result<()> {
     ensure!(is_labeled("PodMonitor/kafka-node"), "the nodes' targets lack the label");
     ensure!(!is_labeled("PodMonitor/kafka-cluster"), "the target of the cluster-wide metrics has the label");
     ensure!(objects["PrometheusRule/kafka"].contains(r#"up{ottla_target="node"}"#), "no rule selects it");
+    Ok(())
+}
+
+fn http_api() -> Result<()> {
+    ensure!(render(EVERYTHING)?.values().all(|text| !text.contains("8082")), "it is enabled by default");
+    let objects = render(&format!(
+        "{EVERYTHING},http.enabled=true,http.corsOrigins={{https://a.example,https://b.example}}"
+    ))?;
+    ensure!(
+        objects["Service/kafka"].contains("{name: https-api, appProtocol: https, port: 8082}"),
+        "the bootstrap Service lacks the port"
+    );
+    for line in [
+        "http.listener=0.0.0.0:8082",
+        "http.security.listener.name=CLIENT",
+        "origins=https://a.example,https://b.example",
+    ] {
+        ensure!(objects["ConfigMap/kafka-chart"].contains(line), "no pool has {line}");
+    }
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use tokio_rustls::server::TlsStream;
 use tracing::{debug, info, warn};
 
 use super::authentication::LastLogin;
-use super::{Shared, exchange};
+use super::{Service, Shared};
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::descriptors::DescriptorLimit;
 use crate::security::principal::{java_address, of_certificate};
@@ -35,18 +35,18 @@ const LIMITS: Limits = Limits {
 };
 
 /// An established connection.
-pub(super) struct Client {
-    pub(super) shared: Arc<Shared>,
-    pub(super) address: SocketAddr,
+pub(crate) struct Client {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) address: SocketAddr,
     /// The address as ACLs have it.
-    pub(super) host: Arc<str>,
+    pub(crate) host: Arc<str>,
     /// The principal of its certificate, or `User:ANONYMOUS`. On a listener with SASL, each request has its own.
     pub(super) principal: Principal,
     pub(super) login: LastLogin,
 }
 
 impl Client {
-    pub(super) fn new(shared: Arc<Shared>, address: SocketAddr, principal: Principal) -> Client {
+    pub(crate) fn new(shared: Arc<Shared>, address: SocketAddr, principal: Principal) -> Client {
         Client {
             shared,
             address,
@@ -58,7 +58,7 @@ impl Client {
 }
 
 /// Serves connections until the future is dropped, which closes them.
-pub(super) async fn accept(socket: TcpListener, shared: Arc<Shared>) {
+pub(super) async fn accept(socket: TcpListener, shared: Arc<Shared>, service: Arc<impl Service>) {
     let (gate, limit) = (&shared.node.gate, shared.settings.max_connections);
     let mut connections = Connections::new(limit);
     loop {
@@ -74,11 +74,12 @@ pub(super) async fn accept(socket: TcpListener, shared: Arc<Shared>) {
         if !gate.is_open() || !shared.has_descriptor_for(&stream) {
             continue;
         }
-        if let Some(closed) =
-            connections.spawn(address.ip(), |activity| establish(shared.clone(), stream, address, activity))
-        {
+        if let Some(closed) = connections.spawn(address.ip(), |activity| {
+            establish(shared.clone(), service.clone(), stream, address, activity)
+        }) {
             shared.warn(format_args!(
-                "closing a connection from {closed} to accept another: ottla.schema.registry.max.connections is {limit}"
+                "closing a connection from {closed} to accept another: {}max.connections is {limit}",
+                shared.kind.prefix
             ));
         }
     }
@@ -103,7 +104,7 @@ impl Shared {
 
     fn warn(&self, line: std::fmt::Arguments<'_>) {
         if let Some(suppressed) = self.node.lines.spend(wall_ms()) {
-            warn!("[SchemaRegistry] {line}{suppressed}");
+            warn!("[{}] {line}{suppressed}", self.kind.log_tag);
         }
     }
 
@@ -114,23 +115,31 @@ impl Shared {
     /// Pass only the name of a user that exists.
     pub(super) fn log_failed_user(&self, address: SocketAddr, user: Option<&str>, why: &str) {
         let principal = user.map(|user| format!("User:{user}")).unwrap_or_default();
-        let caller =
-            ottla_audit::Caller::new(ottla_audit::Service::Registry, &principal, Some(address.ip()), "");
-        self.node.store.audit_log.record(ottla_audit::Event::failed_logon(caller, why));
+        let caller = ottla_audit::Caller::new(self.kind.audited_as, &principal, Some(address.ip()), "");
+        self.node.audit.record(ottla_audit::Event::failed_logon(caller, why));
         if let Some(suppressed) = self.node.lines.spend(wall_ms()) {
             let (host, port, why) = (address.ip().to_canonical(), address.port(), sanitize(why));
-            info!("[SchemaRegistry] Failed authentication with /{host} (port {port}) ({why}){suppressed}");
+            info!(
+                "[{}] Failed authentication with /{host} (port {port}) ({why}){suppressed}",
+                self.kind.log_tag
+            );
         }
     }
 }
 
 /// Runs the TLS handshake if the listener has one, and serves the connection.
-async fn establish(shared: Arc<Shared>, stream: TcpStream, address: SocketAddr, activity: Arc<Activity>) {
+async fn establish(
+    shared: Arc<Shared>,
+    service: Arc<impl Service>,
+    stream: TcpStream,
+    address: SocketAddr,
+    activity: Arc<Activity>,
+) {
     let _ = stream.set_nodelay(true);
     let _counted = shared.metrics.connections.clone();
     let client = |principal| Client::new(shared.clone(), address, principal);
     let Some(security) = shared.security.as_ref().filter(|it| it.listener.protocol.uses_tls()) else {
-        return serve(stream, client(Principal::anonymous()), &activity).await;
+        return serve(stream, &*service, client(Principal::anonymous()), &activity).await;
     };
     // Until the broker is ready, the trust store may be one that a stored setting has replaced.
     if !shared.wait_until_ready().await {
@@ -158,7 +167,7 @@ async fn establish(shared: Arc<Shared>, stream: TcpStream, address: SocketAddr, 
     tokio::select! {
         biased;
         why = revocation(certificates) => shared.log_failed_authentication(address, &why),
-        () = serve(stream, client(principal), &activity) => {}
+        () = serve(stream, &*service, client(principal), &activity) => {}
     }
 }
 
@@ -169,7 +178,7 @@ async fn handshake(
 ) -> std::io::Result<Option<TlsStream<TcpStream>>> {
     const USE_TLS: &[u8] =
         b"HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n\
-        {\"error_code\":400,\"message\":\"this schema registry requires TLS; use https:// in its URL\"}";
+        {\"error_code\":400,\"message\":\"this port requires TLS; use https:// in its URL\"}";
     let Ok(protocol) = Protocol::of(&stream).await else { return Ok(None) };
     if protocol != Protocol::Tls {
         // Closing with unread bytes would reset the connection before the client has the response.
@@ -195,15 +204,21 @@ async fn revocation(certificates: Option<ClientCertificates>) -> String {
     }
 }
 
-async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, client: Client, activity: &Arc<Activity>) {
+async fn serve(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    service: &impl Service,
+    client: Client,
+    activity: &Arc<Activity>,
+) {
     let client = &client;
     let handle = move |request| async move {
         let started = Instant::now();
-        let (access, response) = exchange::respond(client, request).await;
-        client.shared.metrics.record(access, response.status().as_u16(), started.elapsed());
+        let (kind, response) = service.respond(client, request).await;
+        client.shared.metrics.record(kind, response.status().as_u16(), started.elapsed());
         response
     };
-    if let Err(error) = ottla_http::serve_http1(stream, &LIMITS, activity, handle).await {
-        debug!("[SchemaRegistry] the connection from {} failed: {error}", client.address);
+    let limits = Limits { allows_half_close: client.shared.kind.allows_half_close, ..LIMITS };
+    if let Err(error) = ottla_http::serve_http1(stream, &limits, activity, handle).await {
+        debug!("[{}] the connection from {} failed: {error}", client.shared.kind.log_tag, client.address);
     }
 }

@@ -3,18 +3,18 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use hyper::header::{AUTHORIZATION, HeaderMap};
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use ottla_config::{Listener, NodeConfig};
 use ottla_http::Credentials;
-use ottla_registry::Response;
+
 use ottla_security::Principal;
 use ottla_security::sasl::SaslMechanism;
 use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash};
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq as _;
 
+use super::PortKind;
 use super::connections::Client;
-use super::exchange::unavailable;
 use crate::lifecycle::clock::wall_ms;
 use crate::security::issuer::Bearer;
 use crate::security::{Sasl, SecurityConfig};
@@ -46,6 +46,12 @@ enum Proof {
     },
 }
 
+/// Why a request has no principal, with the message for its client.
+pub(crate) enum Rejection {
+    Unauthenticated(&'static str),
+    Overloaded(&'static str),
+}
+
 enum Failure {
     /// The reason is only logged.
     Invalid(String),
@@ -68,36 +74,41 @@ fn issuer(sasl: &Sasl) -> Option<&Bearer> {
 }
 
 /// Rejects a SASL listener through which no client could authenticate over HTTP.
-pub(super) fn check_mechanisms(config: &NodeConfig, listener: &Listener) -> Result<(), StartError> {
+pub(super) fn check_mechanisms(
+    kind: &PortKind,
+    config: &NodeConfig,
+    listener: &Listener,
+) -> Result<(), StartError> {
     // The listener reports its own errors.
     let sasl = SecurityConfig::of(config, listener).ok().and_then(|rules| rules.sasl);
     if sasl.is_none_or(|sasl| accepts_passwords(&sasl) || issuer(&sasl).is_some()) {
         return Ok(());
     }
     Err(StartError::setting(format!(
-        "ottla.schema.registry.security.listener.name: listener {} has no mechanism that the schema registry supports; name a listener with PLAIN, SCRAM, signed OAUTHBEARER tokens or client certificates",
-        listener.name
+        "{}security.listener.name: listener {} has no mechanism that {} supports; name a listener with PLAIN, SCRAM, signed OAUTHBEARER tokens or client certificates",
+        kind.prefix, listener.name, kind.name
     )))
 }
 
 /// Returns the values of WWW-Authenticate.
-pub(super) fn challenges(client: &Client) -> impl Iterator<Item = &'static str> + use<> {
+pub(crate) fn challenges(client: &Client) -> impl Iterator<Item = HeaderValue> + use<> {
     let rules = client.shared.security.as_ref().map(|security| security.current.load_full());
     let sasl = rules.as_ref().and_then(|rules| rules.sasl.as_ref());
+    let realm = client.shared.kind.realm;
     let basic =
-        sasl.is_some_and(accepts_passwords).then_some(r#"Basic realm="Schema Registry", charset="UTF-8""#);
-    basic.into_iter().chain(sasl.and_then(issuer).map(|_| r#"Bearer realm="Schema Registry""#))
+        sasl.is_some_and(accepts_passwords).then(|| format!(r#"Basic realm="{realm}", charset="UTF-8""#));
+    let bearer = sasl.and_then(issuer).map(|_| format!(r#"Bearer realm="{realm}""#));
+    basic.into_iter().chain(bearer).filter_map(|challenge| challenge.try_into().ok())
 }
 
 /// Returns the principal of a request.
-pub(super) async fn authenticate(client: &Client, headers: &HeaderMap) -> Result<Principal, Response> {
+pub(crate) async fn authenticate(client: &Client, headers: &HeaderMap) -> Result<Principal, Rejection> {
     let Some(security) = client.shared.security.as_ref().filter(|it| it.listener.protocol.uses_sasl()) else {
         return Ok(client.principal.clone());
     };
     let rules = security.current.load_full();
     let (Some(sasl), Some(header)) = (&rules.sasl, headers.get(AUTHORIZATION)) else {
-        return Err(Response::error(
-            40101,
+        return Err(Rejection::Unauthenticated(
             "authentication is required: send the credentials of a Kafka user",
         ));
     };
@@ -119,13 +130,14 @@ pub(super) async fn authenticate(client: &Client, headers: &HeaderMap) -> Result
             *client.login.0.lock() = Some(login);
             Ok(principal)
         }
-        Err(Failure::Overloaded) => Err(unavailable("too many passwords are waiting to be checked")),
+        Err(Failure::Overloaded) => {
+            Err(Rejection::Overloaded("too many passwords are waiting to be checked"))
+        }
         Err(Failure::Invalid(why)) => {
             let user = existing_user(client, sasl, header.to_str().unwrap_or_default());
             client.shared.log_failed_user(client.address, user.as_deref(), &why);
             tokio::time::sleep(sasl.failure_delay).await;
-            Err(Response::error(
-                40101,
+            Err(Rejection::Unauthenticated(
                 "authentication failed: the credentials are invalid; the broker's log has the reason",
             ))
         }

@@ -1,6 +1,6 @@
-//! Keeps web pages from using a browser to reach the registry (CSRF and DNS rebinding).
+//! Keeps web pages from using a browser to reach a port (CSRF and DNS rebinding).
 //!
-//! The registry serves no page, so every request with an Origin comes from a foreign one. A rebound page reads without an
+//! The port serves no page, so every request with an Origin comes from a foreign one. A rebound page reads without an
 //! Origin, so the Host of a browser's request must name this node. Other clients may use any name, such as a Service's.
 
 use hyper::Method;
@@ -11,8 +11,8 @@ const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// Returns the reason if a web page may have made the request.
-pub(super) fn check(method: &Method, headers: &HeaderMap, names: &HostNames) -> Result<(), &'static str> {
-    const FOREIGN: &str = "requests from web pages are not allowed; call the registry from a server";
+pub(crate) fn check(method: &Method, headers: &HeaderMap, names: &HostNames) -> Result<(), &'static str> {
+    const FOREIGN: &str = "requests from web pages are not allowed; call this API from a server";
     let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     if headers.contains_key(ORIGIN) {
         return Err(FOREIGN);
