@@ -180,6 +180,8 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             mode,
         },
         skips_acquire: request.is_renew_ack || is_last,
+        // A request of the HTTP API that has failed may have left an aborted transaction.
+        reads_committed: call.head.client_id == Some(ottla_base::HTTP_CLIENT_ID),
         is_last,
     };
     let fetch = DelayedShareFetch { manager, params, partitions, forbidden, acknowledged };

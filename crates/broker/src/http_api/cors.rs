@@ -1,12 +1,13 @@
 //! Lets the web pages of `ottla.http.cors.origins` use the HTTP API, and keeps all others out.
 
 use hyper::header::{
-    ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
-    ACCESS_CONTROL_REQUEST_HEADERS, HeaderMap, HeaderValue, ORIGIN, VARY,
+    ACCEPT_LANGUAGE, ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS,
+    ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS,
+    ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS, AUTHORIZATION, HeaderMap, HeaderValue, ORIGIN,
+    VARY,
 };
 use hyper::{Method, Request, Response, StatusCode};
-use ottla_http::HostNames;
+use ottla_http::{Credentials, HostNames};
 use ottla_rest::Body;
 
 use crate::http_port::browsers;
@@ -44,6 +45,15 @@ impl Cors {
                 Some(b"cross-site" | b"same-site") => Err(FOREIGN),
                 // A page that a proxy serves beside the API reads without an Origin.
                 Some(b"same-origin") if self.has_host_of(headers) => Ok(None),
+                // Over plain HTTP a browser sends no Sec-Fetch-Site, and an image of any page could read an instance.
+                None if request.uri().path().contains("consumers/")
+                    && headers.contains_key(ACCEPT_LANGUAGE)
+                    && !headers.contains_key("sec-fetch-mode") =>
+                {
+                    Err(
+                        "a request with Accept-Language and without Origin may be a foreign page's, and cannot use an instance; omit that header",
+                    )
+                }
                 _ => browsers::check(request.method(), headers, names).map(|()| None),
             },
         }
@@ -55,6 +65,12 @@ impl Cors {
             it == ANY || it.split_once("://").is_some_and(|(_, own)| own.eq_ignore_ascii_case(host))
         })
     }
+}
+
+/// Returns whether an unlisted page may have made the browser add a stored password or certificate. No browser adds a token.
+pub(super) fn may_have_borrowed_credentials(origin: Option<&HeaderValue>, headers: &HeaderMap) -> bool {
+    let credentials = headers.get(AUTHORIZATION).and_then(|value| Credentials::parse(value.to_str().ok()?));
+    origin.is_some_and(|origin| origin == ANY) && !matches!(credentials, Some(Credentials::Token(_)))
 }
 
 /// Responds to the request with which a browser asks for permission. It has no credentials.

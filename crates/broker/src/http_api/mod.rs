@@ -43,6 +43,7 @@ pub(crate) static API_PORT: PortKind = PortKind {
     },
 };
 
+const ANONYMOUS: &str = "User:ANONYMOUS";
 /// The API has one thread for this many cores.
 const CORES_PER_THREAD: usize = 4;
 
@@ -139,7 +140,7 @@ impl Service for Api {
         };
         let mut response = match origin.as_ref().and_then(|_| cors::preflight(&request)) {
             Some(response) => response,
-            None => self.serve(client, request).await,
+            None => self.serve(client, request, origin.as_ref()).await,
         };
         if let Some(origin) = origin {
             cors::allow(origin, response.headers_mut());
@@ -163,7 +164,12 @@ fn kind(method: &Method, path: &str) -> usize {
 
 impl Api {
     /// No body is read before the client is authenticated.
-    async fn serve(&self, client: &Client, request: Request<Incoming>) -> Response<Body> {
+    async fn serve(
+        &self,
+        client: &Client,
+        request: Request<Incoming>,
+        origin: Option<&HeaderValue>,
+    ) -> Response<Body> {
         if !client.shared.wait_until_ready().await {
             return Error::unavailable("this broker is starting").into();
         }
@@ -177,6 +183,14 @@ impl Api {
                 return response;
             }
         };
+        // A listener without SASL ignores a token, and takes the principal from the certificate.
+        let has_certificate =
+            client.principal.as_str() != ANONYMOUS && origin.is_some_and(|origin| origin == "*");
+        if principal.as_str() != ANONYMOUS
+            && (has_certificate || cors::may_have_borrowed_credentials(origin, request.headers()))
+        {
+            return Error::new(40301, "a page that only * in ottla.http.cors.origins allows must use a Bearer token; list its origin").into();
+        }
         let audited = client.shared.node.authorization.as_ref().map(|_| {
             (request.method().clone(), request.uri().clone(), request.headers().get(USER_AGENT).cloned())
         });

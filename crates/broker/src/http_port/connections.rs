@@ -41,7 +41,7 @@ pub(crate) struct Client {
     /// The address as ACLs have it.
     pub(crate) host: Arc<str>,
     /// The principal of its certificate, or `User:ANONYMOUS`. On a listener with SASL, each request has its own.
-    pub(super) principal: Principal,
+    pub(crate) principal: Principal,
     pub(super) login: LastLogin,
 }
 

@@ -32,6 +32,8 @@ pub(crate) struct ShareFetchParams {
     pub(crate) wanted: AcquireLimits,
     /// Whether to acquire no records, because the request closes the session or only renews locks.
     pub(crate) skips_acquire: bool,
+    /// Whether to skip open and aborted transactions, whatever the group's `share.isolation.level` is.
+    pub(crate) reads_committed: bool,
     /// Whether the request closes the share session.
     pub(crate) is_last: bool,
 }
@@ -61,7 +63,10 @@ impl DelayedShareFetch {
     pub(crate) async fn run(self) -> Result<Reply, CloseReason> {
         // Acquiring records does not wait until the acknowledgements are persisted.
         let acks = self.manager.apply_acks(&self.params.owner, &self.acknowledged);
-        let config = self.manager.config(&self.params.owner.group_id);
+        let mut config = self.manager.config(&self.params.owner.group_id);
+        if self.params.reads_committed {
+            Arc::make_mut(&mut config).reads_committed = true;
+        }
         let mut found =
             if self.params.skips_acquire { Acquisition::default() } else { self.wait(&config).await };
         let mut acknowledged: HashMap<_, _> = wait_for_acks(acks).await.into_iter().collect();

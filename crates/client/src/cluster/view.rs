@@ -217,6 +217,11 @@ impl Cluster {
         }
     }
 
+    /// Returns a connection to some node that is running.
+    pub(crate) async fn any_open_connection(&self) -> Result<Connection, ClusterError> {
+        Ok(self.any_connection().await?.connection)
+    }
+
     /// Stops preferring `connection` if it is the bootstrap connection.
     pub(super) fn leave_first(&self, connection: &Connection) {
         let mut first = self.0.first.lock();

@@ -14,7 +14,7 @@ use super::ConsumerError;
 use crate::TopicPartition;
 
 /// The default limit on a decompressed batch: the largest size that the protocol allows.
-const DECOMPRESSED_MOST: usize = i32::MAX as usize;
+pub(crate) const DECOMPRESSED_MOST: usize = i32::MAX as usize;
 
 /// One record, borrowed from the batch it came in.
 #[derive(Debug, Clone, Copy)]

@@ -386,8 +386,9 @@ impl Consumer {
     /// # Errors
     /// [`ConsumerError::NotAssigned`] if a partition is no longer assigned.
     pub fn rewind(&mut self, fetched: &Fetched, seen: &ConsumedOffsets) -> Result<(), ConsumerError> {
-        for (partition, first, _) in fetched.partitions() {
-            let next = seen.behind(partition).unwrap_or(first);
+        // A partition can have several parts, of which the first must win.
+        for Part { partition, from, .. } in fetched.parts.iter().rev() {
+            let next = seen.behind(partition).unwrap_or(*from);
             self.seek(partition, Start::Offset(next))?;
         }
         Ok(())

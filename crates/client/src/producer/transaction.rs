@@ -1,7 +1,6 @@
 //! Producer transactions (KIP-98) with transaction version 2 (KIP-890): writing to a partition adds it to the
 //! transaction, and every commit or abort bumps the producer epoch.
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{EndTxnRequest, InitProducerIdRequest};
 
 use super::state::Identity;
@@ -134,13 +133,7 @@ impl Shared {
     /// Requires transaction version 2. With older versions a delayed EndTxn can end the next transaction
     /// (KAFKA-17754).
     async fn check_cluster(&self) -> Result<(), ProducerError> {
-        let nodes = self.cluster.nodes();
-        let Some(node) = nodes.first() else {
-            return Err(
-                ClusterError::of_code("InitProducerId", ErrorCode::BrokerNotAvailable.code(), None).into()
-            );
-        };
-        let connection = self.cluster.connection(node.id).await?;
+        let connection = self.cluster.any_open_connection().await?;
         let features = &connection.versions().answer.finalized_features;
         let level = features.iter().find(|feature| feature.name == FEATURE.0).map(|f| f.max_version_level);
         if level.is_some_and(|level| level >= FEATURE.1) {

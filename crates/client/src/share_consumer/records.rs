@@ -86,12 +86,25 @@ impl SharedRecords {
     /// [`ConsumerError`] for a corrupt batch or record.
     pub fn for_each<E>(
         &mut self,
+        see: impl FnMut(&ConsumerRecord<'_>, i16) -> Result<AcknowledgeType, E>,
+    ) -> Result<Result<(), E>, ConsumerError> {
+        self.for_each_within(fetched::DECOMPRESSED_MOST, see)
+    }
+
+    /// Like [`SharedRecords::for_each`], with bounded memory: a batch that decompresses to more than `most` bytes is an error.
+    ///
+    /// # Errors
+    /// As [`SharedRecords::for_each`].
+    pub fn for_each_within<E>(
+        &mut self,
+        most: usize,
         mut see: impl FnMut(&ConsumerRecord<'_>, i16) -> Result<AcknowledgeType, E>,
     ) -> Result<Result<(), E>, ConsumerError> {
+        self.is_over = false;
         self.acks.clear();
         for part in &mut self.parts {
             let (acquired, mut acks, mut range) = (&part.acquired, Vec::new(), 0);
-            let ended = part.records.for_each(|record| {
+            let ended = part.records.for_each_within(most, |record| {
                 let offset = record.record.offset;
                 while acquired.get(range).is_some_and(|(_, last, _)| *last < offset) {
                     range += 1;

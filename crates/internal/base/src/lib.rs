@@ -16,3 +16,5 @@ pub const AUDIT_TOPIC: &str = "__ottla_audit";
 
 /// The topic with the consumer instances and idempotency keys of the HTTP API.
 pub const HTTP_TOPIC: &str = "__ottla_http";
+/// The client ID of the HTTP API's connections.
+pub const HTTP_CLIENT_ID: &str = "ottla-http";

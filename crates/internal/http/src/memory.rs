@@ -63,6 +63,8 @@ pub struct Memory {
 #[derive(Debug)]
 pub struct Buffer {
     held: Held<Vec<u8>>,
+    /// The bytes that count against `max_bytes`.
+    claimed: usize,
     max_bytes: usize,
     memory: Arc<Semaphore>,
 }
@@ -82,14 +84,19 @@ impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {
 impl Memory {
     /// Creates the memory of a server whose requests have at most `max_body_bytes`.
     pub fn new(max_body_bytes: usize) -> Memory {
-        let [requests, responses] = [REQUEST_MEMORY_BYTES.max(2 * max_body_bytes), RESPONSE_MEMORY_BYTES]
+        let [requests, responses] = [REQUEST_MEMORY_BYTES.max(3 * max_body_bytes), RESPONSE_MEMORY_BYTES]
             .map(|bytes| Arc::new(Semaphore::new(bytes)));
         Memory { max_body_bytes, requests, responses }
     }
 
     /// Returns an empty buffer for a request's body.
     pub fn buffer(&self) -> Buffer {
-        Buffer { held: Held::default(), max_bytes: self.max_body_bytes, memory: self.requests.clone() }
+        Buffer {
+            held: Held::default(),
+            claimed: 0,
+            max_bytes: self.max_body_bytes,
+            memory: self.requests.clone(),
+        }
     }
 
     /// Reserves the memory of a response until its bytes are dropped, so that clients that do not read cannot pile them up.
@@ -112,17 +119,24 @@ impl Buffer {
     /// # Errors
     /// [`BodyError::TooLarge`], [`BodyError::RequestsFull`].
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), BodyError> {
-        let size = self.held.bytes.len() + bytes.len();
-        if size > self.max_bytes {
+        self.claim(bytes.len()).map(|()| self.held.bytes.extend_from_slice(bytes))
+    }
+
+    /// Reserves memory for bytes that are kept elsewhere, until the buffer is dropped. Once it is too large, every call fails.
+    ///
+    /// # Errors
+    /// As [`Buffer::push`].
+    pub fn claim(&mut self, bytes: usize) -> Result<(), BodyError> {
+        self.claimed += bytes;
+        if self.claimed > self.max_bytes {
             return Err(BodyError::TooLarge(self.max_bytes));
         }
-        if size > SMALL_BODY_BYTES {
-            let more = self.memory.clone().try_acquire_many_owned(bytes.len() as u32);
+        if self.claimed > SMALL_BODY_BYTES {
+            let more = self.memory.clone().try_acquire_many_owned(bytes as u32);
             let mut more = more.map_err(|_| BodyError::RequestsFull)?;
             self.held.permit.take().into_iter().for_each(|held| more.merge(held));
             self.held.permit = Some(more);
         }
-        self.held.bytes.extend_from_slice(bytes);
         Ok(())
     }
 

@@ -57,6 +57,17 @@ impl Call {
             .map_err(|error| Error::new(BAD_REQUEST, format!("the query is invalid: {error}")))
     }
 
+    /// Rejects a query parameter that is almost one of `known`. Others are ignored, because some senders add their own.
+    pub(crate) fn check_spelling(&self, known: &[&str]) -> Result<()> {
+        let parameters: Vec<(String, String)> = self.query()?;
+        match parameters.iter().find_map(|(name, _)| Some((name, misspelled(name, known)?))) {
+            Some((name, meant)) => {
+                Err(Error::new(BAD_REQUEST, format!("there is no parameter {name}; write {meant}")))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Returns the body without the byte order mark that some editors put before JSON.
     pub(crate) fn text(&self) -> &[u8] {
         self.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.body)
@@ -121,4 +132,14 @@ pub(crate) fn number(segment: &str, not_found: u32) -> Result<i32> {
 pub(crate) fn segment(name: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(name, RESERVED).to_string()
+}
+
+/// Returns the one of `known` that `name` is a misspelling of.
+pub(crate) fn misspelled<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
+    if known.contains(&name) || name.len() > 64 {
+        return None;
+    }
+    let letters = |text: &str| text.to_lowercase().replace(|it: char| !it.is_alphabetic(), "");
+    let is_near = |it: &&str| strsim::osa_distance(&letters(name), &letters(it)) <= 1 + it.len() / 12;
+    known.iter().copied().find(is_near)
 }

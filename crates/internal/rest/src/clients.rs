@@ -47,7 +47,7 @@ impl Clients {
         // A record can be as large as the body and the headers together.
         let max_request = settings.max_body_bytes.max(4 << 20) + (1 << 20);
         let properties = Properties::new()
-            .with("client.id", "ottla-http")
+            .with("client.id", ottla_base::HTTP_CLIENT_ID)
             .with("allow.auto.create.topics", "false")
             .with("default.api.timeout.ms", "20000")
             .with("request.timeout.ms", "20000")

@@ -136,6 +136,10 @@ impl From<ProducerError> for Error {
             ProducerError::TooLarge { .. } | ProducerError::LargerThanMemory(_) => {
                 Error::new(TOO_LARGE, error)
             }
+            // An idempotent producer gets its ID only if it may write some topic.
+            _ if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                Error::new(DENIED, "the principal has no Write permission on the topic")
+            }
             ProducerError::InvalidTopic(_) => Error::new(REJECTED, error),
             ProducerError::NotServed(_) => Error::new(FAILED, error),
             ProducerError::Expired { partition, why, .. } => Error::unavailable(format!(

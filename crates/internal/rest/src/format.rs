@@ -126,7 +126,11 @@ pub(crate) fn write_record(
     write_number(out, "timestamp", record.timestamp);
     for (index, header) in record.headers.iter().enumerate() {
         out.extend_from_slice(if index == 0 { b",\"headers\":[{\"key\":" } else { b",{\"key\":" });
-        write_text(out, &String::from_utf8_lossy(header.key));
+        // Strimzi's clients read `key`, and Karapace's `name`.
+        let name = String::from_utf8_lossy(header.key);
+        write_text(out, &name);
+        write_name(out, "name", "");
+        write_text(out, &name);
         write_name(out, "value", "");
         match header.value {
             Some(value) => write_base64(out, value),

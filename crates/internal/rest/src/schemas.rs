@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_admin::acl::Operation;
 use ottla_admin::registry::{
     Decoders, NamedSchemas, Part, RegistryError, SchemaId, SchemaSource, Version, subject_path,
 };
 use ottla_client::Cluster;
-use ottla_protocol::messages::MetadataRequest;
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_schemas::{Format, Schema};
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
@@ -23,24 +22,16 @@ use crate::host::Registry;
 const CACHE_LIFETIME: Duration = Duration::from_secs(10);
 /// It is also emptied when its texts exceed this size.
 const MAX_CACHE_BYTES: usize = 4 << 20;
-/// The bit of the operation Write in a topic's authorized operations.
-const WRITE: i32 = 1 << 4;
 
 /// How a request names the schema of a key or value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Choice {
-    Id(i32),
+    /// An ID, which must be one of the subject's. Any other could make the topic unreadable for its consumers.
+    Id { id: i32, subject: Option<String> },
     /// A version of a subject, by default the latest.
-    Version {
-        subject: String,
-        version: Option<i32>,
-    },
+    Version { subject: String, version: Option<i32> },
     /// A text, which is registered if the subject does not have it.
-    Text {
-        subject: String,
-        format: Format,
-        text: String,
-    },
+    Text { subject: String, format: Format, text: String },
 }
 
 /// A compiled schema.
@@ -140,7 +131,15 @@ impl Schemas {
         let of_subject =
             |subject: &String, it: Version| (it.id, Some((subject.clone(), it.version)), it.source);
         let (id, version, source) = match &choice {
-            Choice::Id(id) => (*id, None, client.schema(SchemaId::Number(*id)).await?),
+            Choice::Id { id, subject } => {
+                let source = client.schema(SchemaId::Number(*id)).await?;
+                match subject {
+                    Some(subject) => {
+                        (*id, Some((subject.clone(), self.version_of(*id, subject).await?)), source)
+                    }
+                    None => (*id, None, source),
+                }
+            }
             Choice::Version { subject, version } => {
                 of_subject(subject, client.version(subject, *version).await?)
             }
@@ -161,6 +160,22 @@ impl Schemas {
         cache.bytes += bytes + if let Choice::Text { text, .. } = &choice { text.len() } else { 0 };
         cache.codecs.insert(choice, codec.clone());
         Ok(codec)
+    }
+
+    async fn version_of(&self, id: i32, subject: &str) -> Result<i32> {
+        #[derive(serde::Deserialize)]
+        struct Use {
+            subject: String,
+            version: i32,
+        }
+        let uses: Vec<Use> = self.registry()?.client.get(&format!("/schemas/ids/{id}/versions")).await?;
+        let version = uses.iter().find(|it| it.subject == subject).map(|it| it.version);
+        version.ok_or_else(|| {
+            Error::new(
+                SCHEMA_REJECTED,
+                format!("schema {id} is not a version of subject {subject}; register it there first"),
+            )
+        })
     }
 
     /// Looks the schema up first, which needs no write and also works in a read-only registry.
@@ -202,9 +217,10 @@ impl Schemas {
         let decoders = named.resolve(topic, &subjects);
         let mut schemas = Vec::new();
         for &id in &decoders.ids {
-            let codec = match self.cached(&Choice::Id(id)) {
+            let choice = Choice::Id { id, subject: None };
+            let codec = match self.cached(&choice) {
                 Some(codec) => Ok(codec),
-                None => self.load(Choice::Id(id)).await,
+                None => self.load(choice).await,
             };
             schemas.push((id, own_failure(codec.map(|codec| codec.schema.clone()))?));
         }
@@ -214,14 +230,7 @@ impl Schemas {
 
 /// An external registry sees only the node's credentials, so a caller may register only the subjects of a topic that it may write.
 async fn check_may_register(cluster: &Cluster, topic: &str, subject: &str) -> Result<()> {
-    let request = MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() }]),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: true,
-        ..Default::default()
-    };
-    let may_write =
-        cluster.any(&request).await?.topics.iter().any(|it| it.topic_authorized_operations & WRITE != 0);
+    let may_write = crate::admin::is_allowed(cluster, Operation::Write, vec![topic.to_owned()]).await?;
     if may_write && [Part::Key, Part::Value].iter().any(|part| part.subject(topic) == subject) {
         return Ok(());
     }

@@ -10,8 +10,11 @@ mod v3;
 use std::collections::BTreeMap;
 
 use ottla_admin::Offsets;
+use ottla_admin::acl::Operation;
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
 use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::MetadataRequest;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
 pub(crate) use v2::serve as v2;
@@ -30,6 +33,27 @@ pub(crate) async fn topic(cluster: &Cluster, name: &str) -> Result<MetadataRespo
         return Err(Error::of_code(ErrorCode::LeaderNotAvailable, format_args!("topic {name}")));
     }
     Ok(topic)
+}
+
+/// Returns whether the client may perform an operation on all of these topics.
+pub(crate) async fn is_allowed(cluster: &Cluster, operation: Operation, topics: Vec<String>) -> Result<bool> {
+    let request = MetadataRequest {
+        topics: Some(
+            topics
+                .into_iter()
+                .map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() })
+                .collect(),
+        ),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    Ok(cluster
+        .any(&request)
+        .await?
+        .topics
+        .iter()
+        .all(|it| it.topic_authorized_operations & (1 << operation.code()) != 0))
 }
 
 pub(crate) fn partition(topic: &MetadataResponseTopic, index: i32) -> Result<&MetadataResponsePartition> {

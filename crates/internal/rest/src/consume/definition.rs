@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::DEFAULT_TIMEOUT_MS;
+use crate::call::misspelled;
 use crate::error::{Error, INVALID_SETTING, Result};
 use crate::format::Format;
 
@@ -71,8 +72,10 @@ impl Settings {
     }
 
     fn number(&self, key: &str) -> Result<Option<i64>> {
-        let invalid = |_| Error::new(INVALID_SETTING, format!("{key} must be an integer"));
-        self.text(&[key]).map(|text| text.parse().map_err(invalid)).transpose()
+        let invalid = || Error::new(INVALID_SETTING, format!("{key} must be an integer of at least -1"));
+        self.text(&[key])
+            .map(|text| text.parse().ok().filter(|number| *number >= -1).ok_or_else(invalid))
+            .transpose()
     }
 
     pub(super) fn name(&self) -> Option<String> {
@@ -83,11 +86,17 @@ impl Settings {
     pub(super) fn definition(&self) -> Result<Definition> {
         const RESET: &str = "auto.offset.reset";
         const AUTO_COMMIT: [&str; 2] = ["auto.commit.enable", "enable.auto.commit"];
-        let letters = |key: &str| key.to_lowercase().replace(|it: char| !it.is_alphabetic(), "");
-        for known in [RESET, AUTO_COMMIT[0], AUTO_COMMIT[1], "isolation.level"] {
-            if let Some(key) = self.0.keys().find(|key| *key != known && letters(key) == letters(known)) {
-                return Err(Error::new(INVALID_SETTING, format!("there is no setting {key}; write {known}")));
-            }
+        let known = [RESET, AUTO_COMMIT[0], AUTO_COMMIT[1], "isolation.level", "format"];
+        if let Some((key, meant)) = self.0.keys().find_map(|key| Some((key, misspelled(key, &known)?))) {
+            return Err(Error::new(INVALID_SETTING, format!("there is no setting {key}; write {meant}")));
+        }
+        if let [Some(one), Some(other)] = AUTO_COMMIT.map(|key| self.text(&[key]))
+            && !one.eq_ignore_ascii_case(&other)
+        {
+            return Err(Error::new(
+                INVALID_SETTING,
+                format!("{} differ; set only one", AUTO_COMMIT.join(" and ")),
+            ));
         }
         // A read returns as soon as it has records.
         self.number("fetch.min.bytes")?;
@@ -137,6 +146,8 @@ mod tests {
             r#"{"auto_offset_reset": "earliest"}"#,
             r#"{"auto.commit.enable": "no"}"#,
             r#"{"format": "xml"}"#,
+            r#"{"enable.auto.comit": false}"#,
+            r#"{"enable.auto.commit": false, "auto.commit.enable": true}"#,
         ] {
             assert_eq!(definition(body).unwrap_err().code, INVALID_SETTING, "{body}");
         }

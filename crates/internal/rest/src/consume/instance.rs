@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
+use super::access::Guests;
 use super::definition::{Definition, InstanceId, Partition, Settings, Source};
 use super::member::{self, Member};
 use super::slots::Slot;
@@ -39,6 +40,7 @@ struct Instance {
     definition: Definition,
     /// Opened by the first request that needs it.
     member: Option<Member>,
+    guests: Guests,
     used: Instant,
     /// `None` until this broker has stored the definition.
     stored: Option<Instant>,
@@ -156,6 +158,7 @@ impl Instance {
             id,
             definition,
             member: None,
+            guests: Guests::default(),
             used: Instant::now(),
             stored: None,
             _slot: slot,
@@ -194,7 +197,13 @@ impl Instance {
         }
     }
 
+    /// Makes the next request begin again at the group's committed offsets, which a deleted topic no longer has.
+    fn forget_deleted(&mut self) {
+        self.member.take_if(|member| member.reader.deleted_topic().is_some());
+    }
+
     async fn tick(&mut self) {
+        self.forget_deleted();
         let Some(member) = &mut self.member else { return };
         let was_member = member.reader.consumer.generation() >= 0;
         if let Err(error) = member.tick(self.used.elapsed() > SHED_AFTER).await {
@@ -223,9 +232,8 @@ impl Instance {
 
     async fn member(&mut self, call: &Call) -> Result<&mut Member> {
         let member = match self.member.take() {
-            // The permissions may differ at another address.
-            Some(member) if member.reader.client.identity == call.identity() => member,
-            _ => Member::open(call, &self.id, &self.definition).await?,
+            Some(member) => member,
+            None => Member::open(call, &self.id, &self.definition).await?,
         };
         Ok(self.member.insert(member))
     }
@@ -236,8 +244,16 @@ impl Instance {
     }
 
     async fn serve(&mut self, call: &Call) -> Result<Reply> {
+        self.forget_deleted();
         if let Some(member) = &mut self.member {
             member.settle_receipt().await;
+            let reader = &member.reader;
+            let topics = || {
+                BTreeSet::from_iter(reader.consumer.assignment().iter().map(|at| at.topic.to_string()))
+                    .into_iter()
+                    .collect()
+            };
+            self.guests.admit(call, &reader.client.identity, &self.id.group, topics).await?;
         }
         match (call.method(), &call.segments()[4..]) {
             ("GET", ["records"]) => return self.read(call).await,

@@ -1,5 +1,6 @@
 //! The three ways to read: consumer instances, reads without an instance, and queues.
 
+mod access;
 mod definition;
 mod instance;
 mod member;

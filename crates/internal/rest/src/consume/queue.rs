@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_admin::registry::{Framed, Part};
 use ottla_client::{AcknowledgeType, ShareConsumer, SharedRecords, TopicPartition};
 use serde::Deserialize;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::reader::SchemaNames;
+use super::access::Guests;
+use super::reader::{MAX_BATCH_BYTES, MAX_RENDERED_BYTES, SchemaNames, TopicDecoders};
 use super::slots::Slot;
 use super::{DEFAULT_TIMEOUT_MS, check_name, wait_time};
 use crate::admin;
@@ -26,6 +28,8 @@ use crate::owner::{Mailbox, Shard};
 use crate::reply::Reply;
 
 const MAX_WAITING_REQUESTS: usize = 1_024;
+/// Records that are never acknowledged leave their entries behind.
+const MAX_HELD: usize = 100_000;
 const DEFAULT_RECORDS: i32 = 10;
 const MAX_RECORDS: i32 = 1_000;
 /// An unused member leaves after this time, because it may be the only one to which a partition is assigned.
@@ -36,7 +40,7 @@ const ASSIGNMENT_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct QueueId {
-    identity: Identity,
+    principal: String,
     group: String,
     topic: String,
 }
@@ -62,6 +66,8 @@ struct Acknowledgement {
     partition: i32,
     offset: i64,
     action: Action,
+    /// Tells a late acknowledgement from that of the worker that has the record now.
+    delivery_count: Option<i16>,
 }
 
 #[derive(Deserialize, Clone, Copy)]
@@ -72,6 +78,8 @@ enum Action {
     Reject,
 }
 
+/// The delivery count of each record that a worker has, and the time of its delivery, by partition and offset.
+type Held = BTreeMap<(i32, i64), (i16, Instant)>;
 type Request = (Arc<Call>, oneshot::Sender<Result<Reply>>);
 
 /// A request that waits for records.
@@ -86,6 +94,9 @@ struct Waiter {
 struct Queue {
     id: QueueId,
     consumer: ShareConsumer,
+    identity: Identity,
+    guests: Guests,
+    held: Held,
     waiters: VecDeque<Waiter>,
     /// The number of fetches so far. Each goes to the next leader.
     fetches: usize,
@@ -95,7 +106,11 @@ struct Queue {
 
 pub(crate) async fn call(call: &Arc<Call>, shard: &Shard, group: &str, topic: &str) -> Result<Reply> {
     check_name("a group", group)?;
-    let id = QueueId { identity: call.identity(), group: group.to_owned(), topic: topic.to_owned() };
+    let id = QueueId {
+        principal: call.caller.principal.clone(),
+        group: group.to_owned(),
+        topic: topic.to_owned(),
+    };
     let mailbox = shard.with_consumers(|consumers| {
         if let Some(mailbox) = consumers.queues.get(&id).filter(|mailbox| mailbox.is_open()) {
             return Ok(mailbox.clone());
@@ -139,17 +154,32 @@ async fn run(id: QueueId, mut requests: mpsc::Receiver<Request>, _slot: Slot) {
 impl Queue {
     async fn open(call: &Call, id: QueueId) -> Result<Queue> {
         let clients = &call.gateway.clients;
-        let cluster = clients.connect(&id.identity, false).await?;
+        let identity = call.identity();
+        let cluster = clients.connect(&identity, false).await?;
         admin::topic(&cluster, &id.topic).await?;
         let properties =
             clients.properties.clone().with("group.id", &id.group).with("fetch.max.bytes", "1048576");
         let mut consumer =
             ShareConsumer::new(cluster, &properties.with("share.acquire.mode", "record_limit"))?;
         consumer.subscribe(&[&id.topic]);
-        Ok(Queue { id, consumer, waiters: VecDeque::new(), fetches: 0, empty_fetches: 0 })
+        Ok(Queue {
+            id,
+            consumer,
+            identity,
+            guests: Guests::default(),
+            held: Held::new(),
+            waiters: VecDeque::new(),
+            fetches: 0,
+            empty_fetches: 0,
+        })
     }
 
     async fn accept(&mut self, (call, reply): Request) {
+        if let Err(error) =
+            self.guests.admit(&call, &self.identity, &self.id.group, || vec![self.id.topic.clone()]).await
+        {
+            return drop(reply.send(Err(error)));
+        }
         let result = match (call.path[4].as_str(), call.query::<Receive>()) {
             ("acknowledge", _) => self.acknowledge(&call).await,
             (_, Err(error)) => Err(error),
@@ -202,7 +232,7 @@ impl Queue {
 
     /// Returns acquired records. If the response is lost, their locks expire.
     async fn deliver(&mut self, call: &Call, format: Format, mut records: SharedRecords) -> Result<Reply> {
-        let rendered = render(call, format, &mut records).await;
+        let rendered = render(call, format, &mut records, &mut self.held).await;
         match &rendered {
             Ok(_) => self.consumer.hold(records),
             Err(_) => self.consumer.release(records),
@@ -213,10 +243,22 @@ impl Queue {
 
     async fn acknowledge(&mut self, call: &Call) -> Result<Reply> {
         let all = call.json::<Acknowledge>()?.records.into_iter();
-        let actions: BTreeMap<(i32, i64), Action> =
-            all.map(|it| ((it.partition, it.offset), it.action)).collect();
-        let mut failures = BTreeMap::new();
-        for ((partition, offset), action) in actions {
+        let all: BTreeMap<(i32, i64), Acknowledgement> =
+            all.map(|it| ((it.partition, it.offset), it)).collect();
+        // Each counts as failed until its broker has accepted it.
+        let mut failures: BTreeMap<(i32, i64), &str> = all.keys().map(|at| (*at, "no response")).collect();
+        for (at, Acknowledgement { partition, offset, action, delivery_count }) in all {
+            let why = match self.held.get(&at) {
+                None => Some("not acquired"),
+                Some((current, _)) => {
+                    delivery_count.filter(|count| count < current).map(|_| "delivered again")
+                }
+            };
+            if let Some(why) = why {
+                failures.insert(at, why);
+                continue;
+            }
+            self.held.remove(&at);
             let kind = match action {
                 Action::Accept => AcknowledgeType::Accept,
                 Action::Release => AcknowledgeType::Release,
@@ -227,51 +269,77 @@ impl Queue {
                 offset,
                 kind,
             ) {
-                failures.insert(partition, "no record of it is acquired");
+                failures.insert(at, "not acquired");
             }
         }
         for outcome in self.consumer.commit().await? {
-            failures.extend(outcome.outcome.err().map(|code| (outcome.partition.partition, code.name())));
+            for at in outcome.offsets.iter().map(|(offset, _)| (outcome.partition.partition, *offset)) {
+                match outcome.outcome {
+                    Ok(()) => _ = failures.remove(&at),
+                    Err(code) => _ = failures.entry(at).and_modify(|why| *why = code.name()),
+                }
+            }
         }
         if failures.is_empty() {
             return Ok(Reply::no_content());
         }
-        let failures: Vec<String> =
-            failures.iter().map(|(partition, why)| format!("partition {partition} ({why})")).collect();
+        let named = failures
+            .iter()
+            .take(10)
+            .map(|((partition, offset), why)| format!("offset {offset} of partition {partition} ({why})"));
         Err(Error::new(
             NOT_ACKNOWLEDGED,
             format!(
-                "nothing was acknowledged in {}: a record is acknowledged already, its lock has expired, or a broker has failed; the unfinished ones are delivered again",
-                failures.join(", ")
+                "{} record(s) were not acknowledged, because one of their partition is acknowledged already, its lock has expired, or a broker has failed; unfinished ones are delivered again: {}",
+                failures.len(),
+                named.collect::<Vec<_>>().join(", ")
             ),
         ))
     }
 }
 
-async fn render(call: &Call, format: Format, records: &mut SharedRecords) -> Result<Reply> {
+/// A worker must see every record that has been acquired, even one that cannot be decoded now. Releasing it here would use up its deliveries.
+async fn render(call: &Call, format: Format, records: &mut SharedRecords, held: &mut Held) -> Result<Reply> {
     let client = call.client().await?;
     let mut named = SchemaNames::new(&client, format);
     if named.is_needed {
-        let Ok(()) = records.for_each(|record, _| {
+        let Ok(()) = records.for_each_within(MAX_BATCH_BYTES, |record, _| {
             named.add(record);
             Ok::<_, Infallible>(AcknowledgeType::Accept)
         })?;
     }
-    let (decoders, mut out, mut count) = (named.load(&client).await?, vec![b'['], 0);
-    let Ok(()) = records.for_each(|record, deliveries| {
+    let (decoders, outage) = match named.load(&client).await {
+        Ok(decoders) => (decoders, None),
+        Err(error) => (TopicDecoders::default(), Some(error.message)),
+    };
+    let (mut out, mut count, now) = (vec![b'['], 0, Instant::now());
+    // The records beyond the limit are released.
+    let _ = records.for_each_within(MAX_BATCH_BYTES, |record, deliveries| {
+        if out.len() > MAX_RENDERED_BYTES {
+            return Err(());
+        }
         out.extend_from_slice(if count == 0 { b"" } else { b"," });
         count += 1;
-        // A worker must see a record that does not fit the format, so that it can reject it.
-        if let Err(why) = write_record(&mut out, record, format, decoders.of(record)) {
+        let failure = write_record(&mut out, record, format, decoders.of(record)).err().inspect(|_| {
             write_record(&mut out, record, Format::Auto, decoders.of(record))
                 .expect("REST-9 every record fits the format auto");
+        });
+        let names_schema =
+            || [Part::Key, Part::Value].into_iter().any(|part| Framed::of(&record.record, part).is_some());
+        if let Some(why) = outage.as_ref().filter(|_| names_schema()).or(failure.as_ref()) {
             write_name(&mut out, "error", "");
-            write_text(&mut out, &why);
+            write_text(&mut out, why);
         }
         write_number(&mut out, "delivery_count", deliveries.into());
         out.push(b'}');
-        Ok::<_, Infallible>(AcknowledgeType::Accept)
+        held.insert((record.partition, record.record.offset), (deliveries, now));
+        Ok(AcknowledgeType::Accept)
     })?;
+    if held.len() > MAX_HELD {
+        let mut times: Vec<Instant> = held.values().map(|(_, time)| *time).collect();
+        let median = *times.select_nth_unstable(MAX_HELD / 2).1;
+        held.retain(|_, (_, time)| *time > median);
+    }
     out.push(b']');
     call.gateway.consumed.fetch_add(count, Ordering::Relaxed);
     Ok(Reply::new(200, out))

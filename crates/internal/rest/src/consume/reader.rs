@@ -17,17 +17,18 @@ use ottla_client::{
     TopicPartition,
 };
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::call::Call;
 use crate::clients::Client;
-use crate::error::{Error, OUT_OF_RANGE, Result, UNDECODABLE};
+use crate::error::{Error, NO_TOPIC, OUT_OF_RANGE, Result, UNDECODABLE};
 use crate::format::{Format, write_record};
 use crate::gateway::Gateway;
 
 /// The limit of a decompressed batch.
-const MAX_BATCH_BYTES: usize = 64 << 20;
+pub(super) const MAX_BATCH_BYTES: usize = 64 << 20;
 /// Of one poll, the records beyond this much JSON are fetched again later.
-const MAX_RENDERED_BYTES: usize = 8 << 20;
+pub(super) const MAX_RENDERED_BYTES: usize = 8 << 20;
 /// How long a read that has records waits for more, so that it includes the other brokers' responses.
 pub(super) const LINGER: Duration = Duration::from_millis(10);
 /// The least that a read waits after a seek. It covers a fetch that was in progress, and the next.
@@ -57,10 +58,12 @@ pub(super) struct Reader {
     overrun: Overrun,
     items: VecDeque<Item>,
     bytes: usize,
-    /// The partitions that are paused until their error has been reported.
-    blocked: BTreeMap<TopicPartition, Error>,
+    /// The partitions that are paused until their error has been reported, and where they then continue.
+    blocked: BTreeMap<TopicPartition, (Error, Option<Start>)>,
     /// Whether a position has changed since the last read.
     is_cold: bool,
+    /// The ID that each topic had when it was first read.
+    topic_ids: BTreeMap<Arc<str>, Uuid>,
 }
 
 impl Reader {
@@ -87,6 +90,7 @@ impl Reader {
             bytes: 0,
             blocked: BTreeMap::new(),
             is_cold: true,
+            topic_ids: BTreeMap::new(),
             gateway,
             client,
             format,
@@ -136,9 +140,25 @@ impl Reader {
         polled.map(|polled| polled.filter(|polled| !matches!(polled, Polled::Idle)))
     }
 
+    /// Returns a topic that was deleted after it was first read. Its positions must not be used for a new topic of that name.
+    pub(super) fn deleted_topic(&self) -> Option<&str> {
+        let image = self.gateway.host.image();
+        self.topic_ids.iter().find(|(_, id)| image.topics.by_id(**id).is_none()).map(|(name, _)| &**name)
+    }
+
     /// Returns `None` after it has taken records.
     async fn poll(&mut self, within: Duration) -> Result<Option<Polled>> {
-        match self.consumer.poll(within).await {
+        let polled = self.consumer.poll(within).await;
+        let image = self.gateway.host.image();
+        for at in self.consumer.assignment() {
+            if !self.topic_ids.contains_key(&at.topic) {
+                self.topic_ids.extend(image.topics.id_of(&at.topic).map(|id| (at.topic, id)));
+            }
+        }
+        if let Some(topic) = self.deleted_topic() {
+            return Err(Error::new(NO_TOPIC, format!("topic {topic} has been deleted")));
+        }
+        match polled {
             Ok(Polled::Records(mut fetched)) => {
                 if let Err(error) = self.render(&mut fetched).await {
                     self.consumer.rewind(&fetched, &ConsumedOffsets::default())?;
@@ -161,22 +181,21 @@ impl Reader {
         let start =
             self.consumer.begin_offsets(std::slice::from_ref(&at)).await?.get(&at).copied().unwrap_or(0);
         let deleted = format!("the records of {at} from offset {offset} to {} have been deleted", start - 1);
-        let why = match (self.overrun, offset < start) {
+        let (why, next) = match (self.overrun, offset < start) {
             (Overrun::Reset(to), false) => return Ok(self.consumer.seek(&at, to)?),
             (Overrun::Reset(_), true) => {
-                self.consumer.seek(&at, Start::Offset(start))?;
-                format!("{deleted}; the next read continues after them")
+                (format!("{deleted}; the next read continues after them"), Some(Start::Offset(start)))
             }
-            (Overrun::Fail, true) => format!("{deleted}; read from offset {start}, or from earliest"),
-            (Overrun::Fail, false) => format!("offset {offset} is after the end of {at}"),
+            (Overrun::Fail, true) => (format!("{deleted}; read from offset {start}, or from earliest"), None),
+            (Overrun::Fail, false) => (format!("offset {offset} is after the end of {at}"), None),
         };
-        self.block(at, Error::new(OUT_OF_RANGE, why));
+        self.block(at, Error::new(OUT_OF_RANGE, why), next);
         Ok(())
     }
 
-    fn block(&mut self, at: TopicPartition, error: Error) {
+    fn block(&mut self, at: TopicPartition, error: Error, next: Option<Start>) {
         self.consumer.pause(std::slice::from_ref(&at));
-        self.blocked.insert(at, error);
+        self.blocked.insert(at, (error, next));
     }
 
     /// Converts records. If it fails, it has kept none of them.
@@ -229,7 +248,7 @@ impl Reader {
                     "the record at offset {offset} of {at} cannot be read in the format {format}: {why}; continue at offset {}, or use the format auto or binary",
                     offset + 1
                 );
-                self.block(at, Error::new(UNDECODABLE, why));
+                self.block(at, Error::new(UNDECODABLE, why), None);
             }
         }
         Ok(())
@@ -239,7 +258,10 @@ impl Reader {
     /// partitions continue.
     pub(super) fn check(&mut self) -> Result<()> {
         let due = self.blocked.keys().find(|at| self.items.iter().all(|item| item.at != **at)).cloned();
-        let Some((at, error)) = due.and_then(|at| self.blocked.remove_entry(&at)) else { return Ok(()) };
+        let Some((at, (error, next))) = due.and_then(|at| self.blocked.remove_entry(&at)) else {
+            return Ok(());
+        };
+        next.map_or(Ok(()), |next| self.seek(&at, next))?;
         self.consumer.resume(&[at]);
         Err(error)
     }

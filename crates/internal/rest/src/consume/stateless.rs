@@ -208,9 +208,13 @@ impl Bookmark {
         loop {
             let held = chunk.and_then(|chunk| Ok(call.gateway.memory.hold(chunk.into())?));
             let is_last = held.is_err() || Instant::now() > end || self.is_outdated(&call, is_whole_topic);
-            let bytes = held.unwrap_or_else(|error| {
+            let mut bytes = held.unwrap_or_else(|error| {
                 [&b"event: error\ndata: "[..], &to_json(&error), b"\n\n"].concat().into()
             });
+            if is_last && self.reader.deleted_topic().is_some() {
+                // A client that reconnects must read a new topic of this name from its start.
+                bytes = [&bytes[..], b"id: 0\n\n"].concat().into();
+            }
             if !matches!(timeout(SEND_TIMEOUT, events.send(bytes)).await, Ok(Ok(()))) || is_last {
                 return;
             }

@@ -100,9 +100,14 @@ impl Shard {
         Ok(Arc::new(shard))
     }
 
-    /// Reads the markers that other brokers have written.
-    pub(crate) async fn catch_up(&self, gateway: &Gateway) -> Result<()> {
-        self.read(gateway).await.map(drop)
+    /// Reads the markers that other brokers have written, at least those before `offset`.
+    pub(crate) async fn catch_up(&self, gateway: &Gateway, offset: i64) -> Result<()> {
+        self.read(gateway).await?;
+        if self.progress.lock().await.next < offset {
+            Err(self.unreadable(ErrorCode::OffsetNotAvailable))
+        } else {
+            Ok(())
+        }
     }
 
     async fn read(&self, gateway: &Gateway) -> Result<Definitions> {
@@ -113,10 +118,9 @@ impl Shard {
         // Another lane's open transaction would hide what follows it from a read of committed records.
         while progress.next < end {
             for batch in self.fetch(gateway, progress.next, FETCH_BYTES).await? {
-                self.apply(&batch, &mut progress, &mut definitions)?;
+                self.apply(&batch, &mut progress, &mut definitions, window_start(gateway))?;
                 progress.next = batch.next;
             }
-            self.expire(gateway);
         }
         Ok(definitions)
     }
@@ -126,12 +130,16 @@ impl Shard {
         batch: &FetchedBatch,
         progress: &mut Progress,
         definitions: &mut Definitions,
+        since_ms: i64,
     ) -> Result<()> {
         let Some(header) = batch.header else { return Ok(()) };
         if header.is_control() {
             let markers = progress.open.remove(&header.producer_id).unwrap_or_default();
             if batch.marker() == Some(TransactionOutcome::Committed) {
-                markers.into_iter().for_each(|(key, offset, time_ms)| self.remember(key, offset, time_ms));
+                markers
+                    .into_iter()
+                    .filter(|(.., time_ms)| *time_ms >= since_ms)
+                    .for_each(|(key, offset, time_ms)| self.remember(key, offset, time_ms));
             }
             return Ok(());
         }
@@ -224,15 +232,6 @@ impl Shard {
         }
     }
 
-    fn expire(&self, gateway: &Gateway) {
-        let image = gateway.host.image();
-        let retention = image.configs.get(&ConfigResource::topic(HTTP_TOPIC), "retention.ms");
-        let window_ms = retention.and_then(|text| text.trim().parse().ok()).unwrap_or(DEFAULT_WINDOW_MS);
-        if window_ms >= 0 {
-            self.keys.lock().expire(now_ms() - window_ms);
-        }
-    }
-
     pub(crate) fn lane(&self, principal: &str) -> Arc<tokio::sync::Mutex<Option<Lane>>> {
         self.lanes.lock().entry(principal.to_owned()).or_default().clone()
     }
@@ -247,7 +246,7 @@ impl Shard {
     }
 
     pub(super) fn maintain(&self, gateway: &Gateway) {
-        self.expire(gateway);
+        self.keys.lock().expire(window_start(gateway));
         let is_recent = |lane: &Option<Lane>| lane.as_ref().is_some_and(|lane| lane.used.elapsed() < IDLE);
         self.lanes
             .lock()
@@ -262,6 +261,14 @@ impl Shard {
     pub(super) fn close(&self) {
         *self.consumers.lock() = None;
     }
+}
+
+/// Returns the time of the oldest idempotency key that still counts.
+fn window_start(gateway: &Gateway) -> i64 {
+    let image = gateway.host.image();
+    let retention = image.configs.get(&ConfigResource::topic(HTTP_TOPIC), "retention.ms");
+    let window_ms = retention.and_then(|text| text.trim().parse().ok()).unwrap_or(DEFAULT_WINDOW_MS);
+    if window_ms < 0 { i64::MIN } else { now_ms() - window_ms }
 }
 
 /// Writes the definition of an instance to its partition, or its deletion.

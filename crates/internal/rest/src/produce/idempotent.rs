@@ -5,7 +5,8 @@
 //!
 //! A *lane* is the transactional producer of one principal in one partition of the state topic. Initializing it fences the lane's previous
 //! producer on any broker, and ends its open transaction. The markers that are read afterwards are therefore complete for as long as
-//! the new producer can commit, even if two brokers both believe that they are the owner.
+//! the new producer can commit, even if two brokers both believe that they are the owner. A deposed one may read its own stale log, so a
+//! lane's first transaction reads up to its own marker before it commits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +18,17 @@ use ottla_protocol::ErrorCode;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
+use uuid::Uuid;
 
 use super::{Destination, Record, Written, raw, send};
 use crate::call::Call;
 use crate::clients::Client;
-use crate::error::{BAD_REQUEST, Error, KEY_REUSED, Result};
+use crate::error::{BAD_REQUEST, Error, KEY_REUSED, NO_TOPIC, Result};
 use crate::gateway::Gateway;
 use crate::host::Identity;
 use crate::owner::{self, Digest, MarkerKey, Shard};
 
-pub(super) const HEADER: &str = "idempotency-key";
+const HEADER: &str = "idempotency-key";
 /// How long a request waits for the earlier ones of its lane.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(30);
 /// The size of a record's partition, offset and timestamp in a marker.
@@ -36,6 +38,8 @@ pub(crate) struct Lane {
     identity: Identity,
     producer: Producer,
     pub(crate) used: Instant,
+    /// Whether the partition has been read up to a marker of this producer.
+    is_verified: bool,
 }
 
 /// Returns the digest of the request's principal, topic and idempotency key, if it is a request to produce that has one.
@@ -90,7 +94,7 @@ pub(super) async fn write(
 }
 
 enum Failure {
-    /// The lane's producer was replaced or has expired.
+    /// The lane's producer was replaced or has expired, or its markers were incomplete. A new one can succeed.
     Fenced(Error),
     Other(Error),
 }
@@ -135,17 +139,31 @@ impl Request {
         };
         let lane = place.insert(Lane { used: Instant::now(), ..lane });
         let content = self.content();
-        if let Some(marker) = self.shard.marker(&self.gateway, &self.key).await? {
+        if let Some(marker) = self.marker().await? {
             return Ok(Written { outcomes: self.replay(&marker, &content)?, is_replay: true });
         }
         self.shard.admit(&self.gateway, &self.key)?;
-        let result = self.transact(&lane.producer, &content).await;
+        let result = self.transact(lane, &content).await;
         if result.is_err() {
             // If this fails too, the next producer or the timeout aborts the transaction.
             let _ = lane.producer.abort_transaction().await;
             *place = None;
         }
         Ok(Written { outcomes: result?.into_iter().map(Ok).collect(), is_replay: false })
+    }
+
+    fn topic_id(&self) -> Option<Uuid> {
+        self.gateway.host.image().topics.id_of(&self.topic)
+    }
+
+    /// Returns the key's marker without its topic ID, unless its records were deleted with an earlier topic of this name.
+    async fn marker(&self) -> Result<Option<Vec<u8>>> {
+        let marker = self.shard.marker(&self.gateway, &self.key).await?;
+        let Some((id, rest)) = marker.as_deref().and_then(<[u8]>::split_first_chunk) else { return Ok(None) };
+        let current = self
+            .topic_id()
+            .ok_or_else(|| Error::new(NO_TOPIC, format!("topic {} does not exist", self.topic)))?;
+        Ok([Uuid::nil(), current].contains(&Uuid::from_bytes(*id)).then(|| rest.to_vec()))
     }
 
     async fn open_lane(&self) -> Result<Lane, Failure> {
@@ -156,15 +174,16 @@ impl Request {
             clients.properties.clone().with("transactional.id", &id).with("retry.backoff.ms", "1");
         let producer = Producer::new(cluster.clone(), &properties).await?;
         producer.init_transactions().await?;
-        self.shard.catch_up(&self.gateway).await?;
-        Ok(Lane { identity: identity.clone(), producer, used: Instant::now() })
+        self.shard.catch_up(&self.gateway, 0).await?;
+        Ok(Lane { identity: identity.clone(), producer, used: Instant::now(), is_verified: false })
     }
 
-    async fn transact(&self, producer: &Producer, content: &Digest) -> Result<Vec<Delivered>, ProducerError> {
+    async fn transact(&self, lane: &mut Lane, content: &Digest) -> Result<Vec<Delivered>, Failure> {
+        let producer = &lane.producer;
         producer.begin_transaction()?;
         let outcomes = send(producer, &self.topic, self.records.iter().collect()).await;
         let deliveries: Vec<Delivered> = outcomes.into_iter().collect::<Result<_, _>>()?;
-        let mut value = content.to_vec();
+        let mut value = [self.topic_id().unwrap_or_default().into_bytes(), *content].concat();
         for delivered in &deliveries {
             value.put_i32(delivered.partition);
             value.put_i64(delivered.offset);
@@ -180,12 +199,20 @@ impl Request {
             ..ToSend::default()
         };
         let marker = producer.send(&marker).await?.await?;
-        producer.commit_transaction().await?;
-        match marker.offset {
-            // The broker has acknowledged a duplicate whose offset it no longer knows. The next producer reads it from the log.
-            ..0 => return Err(ProducerError::NoTransaction("the offset of the request's marker is unknown")),
-            offset => self.shard.remember(self.key, offset, marker.timestamp),
+        let start_again = |why| Err(Failure::Fenced(Error::unavailable(why)));
+        // The broker has acknowledged a duplicate whose offset it no longer knows.
+        if marker.offset < 0 {
+            return start_again("the offset of the request's marker is unknown");
         }
+        if !lane.is_verified {
+            self.shard.catch_up(&self.gateway, marker.offset).await?;
+            if self.marker().await?.is_some() {
+                return start_again("another broker has written the request");
+            }
+            lane.is_verified = true;
+        }
+        producer.commit_transaction().await?;
+        self.shard.remember(self.key, marker.offset, marker.timestamp);
         Ok(deliveries)
     }
 

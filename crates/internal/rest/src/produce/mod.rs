@@ -2,6 +2,7 @@
 
 mod idempotent;
 mod raw;
+mod rejections;
 mod stream;
 mod v2;
 mod v3;
@@ -15,11 +16,14 @@ use bytes::Bytes;
 use ottla_base::HTTP_TOPIC;
 use ottla_client::producer::partition_for_key;
 use ottla_client::{Delivered, Producer, ProducerError, ToSend};
+use ottla_http::Buffer;
+use ottla_metadata::image::Topic;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_records::clock::now_ms;
 use ottla_records::{HEADER_SIZE, Header, NewRecord};
+use parking_lot::Mutex;
 use serde::de::{self, Deserialize, Deserializer, SeqAccess, Visitor};
 
 pub(crate) use idempotent::{Lane, key as idempotency_key};
@@ -33,9 +37,12 @@ use crate::clients::Client;
 use crate::error::{BAD_REQUEST, Error, NO_PARTITION, NO_TOPIC, REJECTED, Result, TOO_LARGE};
 use crate::owner::Shard;
 use crate::reply::Reply;
+use crate::schemas::Codec;
+use rejections::Blame;
 
 /// The most records in one request.
 const MAX_RECORDS: usize = 100_000;
+const STICKY_MS: u64 = 8;
 
 #[derive(Debug, Default)]
 struct Record {
@@ -80,6 +87,10 @@ struct Destination<'a> {
     client: Arc<Client>,
     topic: &'a str,
     partitions: i32,
+    /// The partition of the records without a key, which so keep their order.
+    keyless: i32,
+    /// Counts the records that a schema has encoded. With its defaults, they can be far larger than the body.
+    encoded: Mutex<Buffer>,
 }
 
 impl<'a> Destination<'a> {
@@ -91,16 +102,37 @@ impl<'a> Destination<'a> {
             ));
         }
         let client = call.client().await?;
-        let known = call.gateway.host.image().topics.by_name(topic).map(|it| it.partitions.len() as i32);
-        let partitions = match known {
+        let known = call
+            .gateway
+            .host
+            .image()
+            .topics
+            .by_name(topic)
+            .map(|it| (it.partitions.len() as i32, keyless_partition(it)));
+        let (partitions, keyless) = match known {
             // Without the permission, the caller must not learn that the topic exists.
-            Some(count) => client.producer.partitions_of(topic).await.map(|_| count)?,
-            None => Box::pin(create_on_demand(&client, topic)).await?,
+            Some(known) => client.producer.partitions_of(topic).await.map(|_| known)?,
+            None => (Box::pin(create_on_demand(&client, topic)).await?, 0),
         };
-        Ok(Destination { call, client, topic, partitions })
+        Ok(Destination {
+            call,
+            client,
+            topic,
+            partitions,
+            keyless,
+            encoded: Mutex::new(call.gateway.memory.buffer()),
+        })
     }
 
-    /// Rejects what is known to fail, so that no other record of its request is written. Chooses the partition of a key.
+    fn encode(&self, codec: &Codec, json: &str) -> Result<Bytes> {
+        let claim =
+            |bytes| self.encoded.lock().claim(bytes).map_err(|error| Error::from(error).at("after encoding"));
+        claim(0)?;
+        let bytes = codec.encode(json)?;
+        claim(bytes.len()).map(|()| bytes)
+    }
+
+    /// Rejects what is known to fail, so that no other record of its request is written. Chooses its partition.
     fn prepare(&self, record: &mut Record, max_bytes: usize) -> Result<()> {
         let Destination { topic, partitions, .. } = self;
         if let Some(partition) = record.partition.filter(|partition| !(0..*partitions).contains(partition)) {
@@ -119,7 +151,7 @@ impl<'a> Destination<'a> {
             return Err(Error::new(TOO_LARGE, why));
         }
         let of_key = || record.key.as_ref().map(|key| partition_for_key(key, *partitions as usize));
-        record.partition = record.partition.or_else(of_key);
+        record.partition = record.partition.or_else(of_key).or(Some(self.keyless));
         Ok(())
     }
 
@@ -129,11 +161,11 @@ impl<'a> Destination<'a> {
 
     /// Writes records that were [prepared](Destination::prepare). With a shard, the request has an idempotency key, and either all of
     /// them are written or none.
-    async fn write(&self, shard: Option<&Arc<Shard>>, records: Vec<Record>) -> Result<Written> {
+    async fn write(&self, shard: Option<&Arc<Shard>>, records: Vec<Record>, blame: Blame) -> Result<Written> {
         let gateway = &self.call.gateway;
         let written = match shard {
             Some(shard) => Box::pin(idempotent::write(self, shard, records)).await?,
-            None => Written { outcomes: self.write_shared(&records).await?, is_replay: false },
+            None => Written { outcomes: self.write_shared(&records, blame).await?, is_replay: false },
         };
         match written.is_replay {
             true => gateway.replayed.fetch_add(1, Ordering::Relaxed),
@@ -144,34 +176,23 @@ impl<'a> Destination<'a> {
         Ok(written)
     }
 
-    async fn write_shared(&self, records: &[Record]) -> Result<Vec<Result<Delivered>>> {
-        let mut outcomes = send(&self.client.producer, self.topic, records.iter().collect()).await;
-        // A broker rejects a whole batch for one invalid record, which may be that of another request.
-        let is_rejected = |outcome: &Result<_, ProducerError>| {
-            let code = outcome.as_ref().err().and_then(ProducerError::code);
-            matches!(code, Some(ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp))
-        };
-        if outcomes.iter().any(is_rejected) {
-            let rejected: Vec<usize> =
-                (0..records.len()).filter(|index| is_rejected(&outcomes[*index])).collect();
-            let again =
-                Box::pin(self.send_alone(rejected.iter().map(|index| &records[*index]).collect())).await?;
-            rejected.into_iter().zip(again).for_each(|(index, outcome)| outcomes[index] = outcome);
+    async fn write_shared(&self, records: &[Record], blame: Blame) -> Result<Vec<Result<Delivered>>> {
+        let outcomes = send(&self.client.producer, self.topic, records.iter().collect()).await;
+        let mut outcomes: Vec<_> = outcomes.into_iter().map(|outcome| outcome.map_err(Error::from)).collect();
+        if outcomes.iter().any(rejections::is_rejected) {
+            Box::pin(rejections::resend(self, records, &mut outcomes, blame)).await?;
         }
-        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(Error::from)).collect())
-    }
-
-    async fn send_alone(&self, records: Vec<&Record>) -> Result<Vec<Result<Delivered, ProducerError>>> {
-        let mut idle = self.client.solo_producer.lock().await;
-        // If this request is cancelled, the producer is not put back, because it may still have the records.
-        let producer = match idle.take() {
-            Some(producer) => producer,
-            None => Producer::new(self.client.cluster.clone(), &self.call.gateway.clients.properties).await?,
-        };
-        let outcomes = send(&producer, self.topic, records).await;
-        *idle = Some(producer);
         Ok(outcomes)
     }
+}
+
+/// Returns a partition that has a leader. It changes every few milliseconds, so that concurrent requests share a batch.
+fn keyless_partition(topic: &Topic) -> i32 {
+    let count = topic.partitions.len().max(1) as u64;
+    // Scrambled, so that a client with a fixed period reaches every partition.
+    let first = ((now_ms() as u64 / STICKY_MS).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % count;
+    let mut in_turn = (0..count).map(|step| ((first + step) % count) as i32);
+    in_turn.find(|index| topic.partition(*index).is_some_and(|it| it.has_leader())).unwrap_or(first as i32)
 }
 
 /// Returns the partition count of a topic that this broker's metadata lacks, after creating it if the cluster and the ACLs allow that.
@@ -244,7 +265,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Records<T> {
             type Value = Records<T>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an array of records")
+                f.write_str("an array")
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Records<T>, A::Error> {

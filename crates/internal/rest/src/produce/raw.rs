@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use serde::{Deserialize, Serialize};
 
-use super::{Destination, Record};
+use super::{Blame, Destination, Record};
 use crate::call::Call;
 use crate::error::{BAD_REQUEST, Error, Result};
 use crate::owner::Shard;
@@ -15,9 +15,9 @@ use crate::reply::Reply;
 const KEY_HEADER: &str = "kafka-key";
 const HEADER_PREFIX: &str = "kafka-header-";
 
-/// Other parameters are ignored, because some senders add their own.
 #[derive(Deserialize)]
 struct Query {
+    partition: Option<i32>,
     key: Option<String>,
     /// The header that has the key.
     key_header: Option<String>,
@@ -39,7 +39,9 @@ pub(crate) async fn produce(
     topic: &str,
     partition: Option<i32>,
 ) -> Result<Reply> {
+    call.check_spelling(&["partition", "key", "key_header", "headers", "idempotency_header"])?;
     let query: Query = call.query()?;
+    let partition = partition.or(query.partition);
     let key = match (query.key, &query.key_header) {
         (Some(key), _) => Some(key.into()),
         (None, Some(name)) => Some(bytes(named_header(call, name)?)),
@@ -49,7 +51,7 @@ pub(crate) async fn produce(
     let mut record = Record { partition, timestamp: None, key, value: Some(call.body.clone()), headers };
     let destination = Destination::open(call, topic).await?;
     destination.prepare(&mut record, destination.max_bytes())?;
-    let mut written = destination.write(shard, vec![record]).await?;
+    let mut written = destination.write(shard, vec![record], Blame::Request).await?;
     let it = written.outcomes.pop().expect("REST-5 each record has an outcome")?;
     Ok(written.mark(Reply::json(&Response {
         topic,

@@ -36,9 +36,8 @@ pub(crate) fn may_stream(call: &Call, body: &Incoming) -> bool {
             (call.method(), &call.segments()[..]),
             ("POST", ["v3", "clusters", _, "topics", _, "records"])
         )
-        && ![CONTENT_ENCODING.as_str(), idempotent::HEADER]
-            .iter()
-            .any(|name| call.head.headers.contains_key(*name))
+        && !call.head.headers.contains_key(CONTENT_ENCODING)
+        && matches!(idempotent::key(call), Ok(None))
 }
 
 /// Reads the beginning of a body, and returns whether that is all of it.

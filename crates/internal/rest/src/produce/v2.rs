@@ -8,10 +8,10 @@ use ottla_admin::registry::Part;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{Destination, Record, Records, Written};
+use super::{Blame, Destination, Record, Records, Written};
 use crate::call::Call;
 use crate::error::{
-    Error, FAILED, NO_KEY_SCHEMA, NO_VALUE_SCHEMA, RETRIABLE, Result, SCHEMA_REJECTED, UNPROCESSABLE,
+    BAD_REQUEST, Error, FAILED, NO_KEY_SCHEMA, NO_VALUE_SCHEMA, RETRIABLE, Result, UNPROCESSABLE,
     WRONG_MEDIA_TYPE,
 };
 use crate::format::{Format, from_base64};
@@ -25,9 +25,27 @@ struct Request<'a> {
     #[serde(borrow)]
     records: Records<Entry<'a>>,
     key_schema: Option<String>,
-    key_schema_id: Option<i32>,
+    key_schema_id: Option<Id>,
     value_schema: Option<String>,
-    value_schema_id: Option<i32>,
+    value_schema_id: Option<Id>,
+}
+
+/// Clients send an ID as a string too.
+#[derive(Deserialize)]
+#[serde(try_from = "serde_json::Value")]
+struct Id(i32);
+
+impl TryFrom<serde_json::Value> for Id {
+    type Error = &'static str;
+
+    fn try_from(value: serde_json::Value) -> Result<Id, &'static str> {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned)
+            .parse()
+            .map(Id)
+            .map_err(|_| "a schema ID must be an integer")
+    }
 }
 
 #[derive(Deserialize)]
@@ -39,24 +57,30 @@ struct Entry<'a> {
     value: Option<&'a RawValue>,
     partition: Option<i32>,
     timestamp: Option<i64>,
-    headers: Option<Vec<Header>>,
+    #[serde(borrow)]
+    headers: Option<&'a RawValue>,
 }
 
-/// A header, as v2 and v3 spell it. Its value is base64.
+/// Strimzi calls a header's name `key`, and Karapace and v3 `name`. Its value is base64.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Header {
-    #[serde(alias = "name")]
-    key: String,
+struct Header {
+    key: Option<String>,
+    name: Option<String>,
     value: Option<String>,
 }
 
-pub(super) fn decode_headers(headers: Option<Vec<Header>>) -> Result<Vec<(String, Option<Bytes>)>> {
-    let decode = |Header { key, value }| {
+pub(super) fn decode_headers(json: Option<&RawValue>) -> Result<Vec<(String, Option<Bytes>)>> {
+    let Some(json) = json else { return Ok(Vec::new()) };
+    let invalid = |why: String| Error::new(UNPROCESSABLE, format!("invalid headers: {why}"));
+    let headers: Records<Header> =
+        serde_json::from_str(json.get()).map_err(|error| invalid(error.to_string()))?;
+    let decode = |Header { key, name, value }| {
+        let name = key.or(name).ok_or_else(|| invalid("one has no name".to_owned()))?;
         let value = value.map(|value| from_base64(&value)).transpose();
-        value.map_err(|error| error.at(format_args!("header {key}"))).map(|value| (key, value))
+        value.map_err(|error| invalid(format!("{name}: {}", error.message))).map(|value| (name, value))
     };
-    headers.into_iter().flatten().map(decode).collect()
+    headers.0.into_iter().map(decode).collect()
 }
 
 #[derive(Serialize)]
@@ -83,7 +107,12 @@ pub(crate) async fn produce(
     partition: Option<i32>,
 ) -> Result<Reply> {
     let format = format_of(call, topic)?;
-    let request: Request<'_> = serde_json::from_slice(call.text())?;
+    let request: Request<'_> = serde_json::from_slice(call.text()).map_err(|error| {
+        // As in Confluent's proxy, only a missing or unknown member gives 422.
+        let is_wrong_type = error.to_string().starts_with("invalid type");
+        let error = Error::from(error);
+        if is_wrong_type { Error { code: BAD_REQUEST, ..error } } else { error }
+    })?;
     let entries = request.records.0;
     if entries.is_empty() {
         return Err(Error::new(UNPROCESSABLE, "the request has no records"));
@@ -100,7 +129,7 @@ pub(crate) async fn produce(
     }
     let encode = |data: Option<&RawValue>, codec: &Option<Arc<Codec>>, part: Part| {
         let bytes = data.map(|data| match codec {
-            Some(codec) => codec.encode(data.get()),
+            Some(codec) => destination.encode(codec, data.get()),
             None => format.to_bytes(data, &call.body),
         });
         bytes.transpose().map_err(|error| error.at(part))
@@ -127,7 +156,7 @@ pub(crate) async fn produce(
             tokio::task::coop::consume_budget().await;
         }
     }
-    let written = destination.write(shard, records).await?;
+    let written = destination.write(shard, records, Blame::Request).await?;
     Ok(reply(&written, [&key_codec, &value_codec].map(|codec| codec.as_ref().map(|codec| codec.id))))
 }
 
@@ -149,12 +178,12 @@ async fn codec(
     destination: &Destination<'_>,
     format: Format,
     part: Part,
-    id: Option<i32>,
+    id: Option<Id>,
     text: Option<String>,
 ) -> Result<Arc<Codec>> {
     let Destination { client, topic, .. } = destination;
     let choice = match (id, text, format.language()) {
-        (Some(id), ..) => Choice::Id(id),
+        (Some(Id(id)), ..) => Choice::Id { id, subject: Some(part.subject(topic)) },
         (None, Some(text), Some(format)) => Choice::Text { subject: part.subject(topic), format, text },
         _ => {
             let code = if part == Part::Key { NO_KEY_SCHEMA } else { NO_VALUE_SCHEMA };
@@ -164,15 +193,7 @@ async fn codec(
             ));
         }
     };
-    let codec = client.schemas.codec(&client.cluster, topic, choice).await?;
-    if Some(codec.schema.format()) != format.language() {
-        let (id, language) = (codec.id, codec.schema.format());
-        return Err(Error::new(
-            SCHEMA_REJECTED,
-            format!("schema {id} is {language}, but the Content-Type names {}", format.name()),
-        ));
-    }
-    Ok(codec)
+    client.schemas.codec(&client.cluster, topic, choice).await
 }
 
 /// The status is 200 only if every record was written, because many clients never read the body.

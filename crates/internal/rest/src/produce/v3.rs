@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::v2::{Header, decode_headers};
-use super::{Destination, MAX_RECORDS, Record, Records, Written, too_many};
+use super::v2::decode_headers;
+use super::{Blame, Destination, MAX_RECORDS, Record, Records, Written, too_many};
 use crate::admin::check_cluster_id;
 use crate::call::Call;
 use crate::error::{BAD_REQUEST, Error, Result, UNPROCESSABLE};
@@ -28,7 +28,8 @@ struct Request<'a> {
     #[serde(rename = "id")]
     _id: Option<String>,
     partition_id: Option<i32>,
-    headers: Option<Vec<Header>>,
+    #[serde(borrow)]
+    headers: Option<&'a RawValue>,
     #[serde(borrow)]
     key: Option<Data<'a>>,
     #[serde(borrow)]
@@ -183,7 +184,7 @@ pub(super) async fn write<'a>(
         }
         tokio::task::coop::consume_budget().await;
     }
-    let mut written = destination.write(shard, records).await?;
+    let mut written = destination.write(shard, records, Blame::Record).await?;
     let mut outcomes = std::mem::take(&mut written.outcomes).into_iter();
     let result = |encodings: Result<Encodings>| {
         let [key, value] = encodings?;
@@ -256,7 +257,7 @@ async fn encode(
     let Destination { client, topic, .. } = destination;
     let choice = choose(topic, part, format.and_then(Format::language), data).map_err(invalid)?;
     let codec = client.schemas.codec(&client.cluster, topic, choice).await.map_err(|error| error.at(part))?;
-    let bytes = codec.encode(json.get()).map_err(|error| error.at(part))?;
+    let bytes = destination.encode(&codec, json.get()).map_err(|error| error.at(part))?;
     let encoding = Encoding {
         format: Format::of_language(codec.schema.format()),
         size: bytes.len(),
@@ -284,7 +285,7 @@ fn choose(
         (None, Some(_)) => Err("subject_name_strategy must be TOPIC_NAME, RECORD_NAME or TOPIC_RECORD_NAME"),
     };
     match (data.schema_id, data.schema_version, &data.schema) {
-        (Some(id), None, None) => Ok(Choice::Id(id)),
+        (Some(id), None, None) => Ok(Choice::Id { id, subject: subject().ok() }),
         (None, version, None) => Ok(Choice::Version { subject: subject()?, version }),
         (None, None, Some(text)) => {
             let format = language.ok_or("a schema needs the type AVRO, PROTOBUF or JSONSCHEMA")?;

@@ -16,6 +16,8 @@ pub(super) fn run(tally: &mut Tally, nodes: &Nodes) {
     tally.check("a read follows its cursor, and starts at an offset or a time", || cursor(nodes));
     tally.check("server-sent events resume on another node", || events(nodes));
     tally.check("a queue delivers what was released again, and nothing else", || queue(nodes));
+    tally.check("a queue does not deliver the records of a request that failed", || aborted(nodes));
+    tally.check("an instance reads a topic that was created again from its start", || recreated(nodes));
     tally.check("a principal's instances are limited, and a deleted one is free at once", || limited(nodes));
 }
 
@@ -233,9 +235,40 @@ fn queue(nodes: &Nodes) -> Result<()> {
     acknowledge(json!([{"partition": 2, "offset": 1_000, "action": "accept"}]), 409)?;
     let again = receive("timeout=20000")?;
     expect(&json!([field(&again, "value"), field(&again, "delivery_count")]), json!([[0], [2]]))?;
+    acknowledge(json!([{"partition": 0, "offset": 0, "action": "reject", "delivery_count": 1}]), 409)?;
     acknowledge(json!([{"partition": 0, "offset": 0, "action": "accept"}]), 204)?;
+    acknowledge(json!([{"partition": 0, "offset": 0, "action": "release"}]), 409)?;
     ensure!(receive("timeout=300")?.is_empty());
     nodes.call("POST /queues/workers/topics/missing/receive", Value::Null, 404).map(drop)
+}
+
+fn aborted(nodes: &Nodes) -> Result<()> {
+    nodes.topic("charges", 2, &[("cleanup.policy", "compact")])?;
+    let receive = |timeout| {
+        nodes.call(&format!("POST /queues/tills/topics/charges/receive?timeout={timeout}"), Value::Null, 200)
+    };
+    receive(0)?;
+    let headers = ["Content-Type: application/vnd.kafka.json.v2+json", "Idempotency-Key: once"];
+    let first = |value| json!({"key": "a", "value": value, "partition": 0});
+    let half_valid = json!({"records": [first("refused"), {"value": "no key", "partition": 1}]});
+    nodes.send("POST /topics/charges", &headers, half_valid.to_string(), 422)?;
+    nodes.send("POST /topics/charges", &headers, json!({"records": [first("paid")]}).to_string(), 200)?;
+    expect(&field(&array(receive(20_000)?)?, "value"), json!(["paid"]))
+}
+
+fn recreated(nodes: &Nodes) -> Result<()> {
+    nodes.topic("renewed", 1, &[])?;
+    nodes.produce("renewed", 0, [0, 1, 2])?;
+    let path = subscribe(nodes, "renewed", "one", "earliest")?;
+    expect(&values(nodes, &path, "")?, json!([0, 1, 2]))?;
+    nodes.call(&format!("DELETE {}/topics/renewed", nodes.v3), Value::Null, 204)?;
+    wait_for("the deletion", || {
+        (0..3).try_for_each(|_| nodes.call("GET /topics/renewed", Value::Null, 404).map(drop))
+    })?;
+    nodes.topic("renewed", 1, &[])?;
+    nodes.produce("renewed", 0, [5, 6, 7, 8, 9])?;
+    expect(&values(nodes, &path, "")?, json!([5, 6, 7, 8, 9]))?;
+    nodes.call(&format!("DELETE {path}"), Value::Null, 204).map(drop)
 }
 
 fn limited(nodes: &Nodes) -> Result<()> {

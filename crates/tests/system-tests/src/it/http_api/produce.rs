@@ -40,7 +40,7 @@ fn web_hook(nodes: &Nodes) -> Result<()> {
     expect(&field(&records, "value_format"), json!(["binary", "text", "text"]))?;
     expect(
         &records[0]["headers"],
-        json!([{"key": "X-Event", "value": "cHVzaA=="}, {"key": "trace", "value": "dA=="}]),
+        json!([{"key": "X-Event", "name": "X-Event", "value": "cHVzaA=="}, {"key": "trace", "name": "trace", "value": "dA=="}]),
     )
 }
 
@@ -92,6 +92,12 @@ fn schemas(nodes: &Nodes) -> Result<()> {
         send(json!({"value_schema_id": id, "records": [{"value": standard}]}), 200)?;
         send(json!({"value_schema_id": id, "records": [{"value": sent}, {"value": {"other": 1}}]}), 400)?;
         expect(&send(json!({"records": [{"value": sent}]}), 422)?["error_code"], json!(42202))?;
+        nodes.send(
+            "POST /topics/hooks",
+            &[&content_type],
+            json!({"value_schema_id": id, "records": [{"value": sent}]}).to_string(),
+            422,
+        )?;
         let latest = nodes.call(
             &format!("POST {}/topics/{format}/records", nodes.v3),
             json!({"value": {"data": sent}}),
@@ -126,6 +132,19 @@ fn failures(nodes: &Nodes) -> Result<()> {
     expect(&field(&array(partly["offsets"].clone())?, "offset"), json!([0, null]))?;
     let keyless = json!({"value": {"type": "JSON", "data": 1}});
     nodes.call(&format!("POST {}/topics/strict/records", nodes.v3), keyless, 422)?;
+    let keyed = |key: Value| {
+        json!({"partition_id": 1, "key": {"type": "JSON", "data": key}, "value": {"type": "JSON", "data": 1}})
+            .to_string()
+    };
+    let lines = nodes.send(
+        &format!("POST {}/topics/strict/records", nodes.v3),
+        &[],
+        [json!(1), Value::Null, json!(3)].map(keyed).concat(),
+        422,
+    )?;
+    let lines: Vec<Value> =
+        serde_json::Deserializer::from_slice(&lines.body).into_iter().collect::<Result<_, _>>()?;
+    expect(&field(&lines, "offset"), json!([0, null, 1]))?;
     nodes
         .send("POST /topics/strict", &["Content-Type: application/json"], r#"{"records":[{"key":1}]}"#, 415)
         .map(drop)
@@ -233,6 +252,14 @@ fn limits(nodes: &Nodes) -> Result<()> {
         format!("{{\"records\":[{}{{}}]}}", "{},".repeat(100_000)),
         422,
     )?;
+    let schema = json!({"type": "record", "name": "D", "fields": [{"name": "d", "type": "string", "default": "x".repeat(100_000)}]});
+    let defaults = json!({"value_schema": schema.to_string(), "records": vec![json!({"value": {}}); 50]});
+    nodes.send(
+        "POST /topics/large",
+        &["Content-Type: application/vnd.kafka.avro.v2+json"],
+        defaults.to_string(),
+        413,
+    )?;
     let mut connection = Connection::open(nodes.next().port)?;
     connection.send(format!("{line} HTTP/1.1\r\nHost: x\r\nContent-Length: 5000000\r\n\r\n"))?;
     let response = connection.receive()?;
@@ -248,6 +275,9 @@ fn recreated(nodes: &Nodes) -> Result<()> {
     let write = |status| {
         (0..3).try_for_each(|_| nodes.send("POST /topics/again/records", &[], "1", status).map(drop))
     };
+    let write_once = |status| nodes.send("POST /topics/again/records", &["Idempotency-Key: z"], "1", status);
+    write_once(200)?;
+    nodes.send("POST /topics/again/records?idempotency_hedaer=X-Id", &[], "1", 400)?;
     write(200)?;
     nodes.call(&format!("DELETE {}/topics/again", nodes.v3), Value::Null, 204)?;
     wait_for("the deletion", || {
@@ -256,5 +286,6 @@ fn recreated(nodes: &Nodes) -> Result<()> {
     write(404)?;
     nodes.topic("again", 1, &[])?;
     write(200)?;
-    expect(&field(&nodes.read("again", 3)?, "offset"), json!([0, 1, 2]))
+    write_once(200)?;
+    expect(&field(&nodes.read("again", 4)?, "offset"), json!([0, 1, 2, 3]))
 }

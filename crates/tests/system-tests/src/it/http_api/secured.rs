@@ -18,7 +18,7 @@ struct Secured {
 }
 
 pub(super) fn run(tally: &mut Tally) {
-    let mut secured = match Secured::start() {
+    let secured = match Secured::start() {
         Ok(secured) => secured,
         Err(error) => return tally.note("a secured cluster with the HTTP API starts", Err(error)),
     };
@@ -130,6 +130,39 @@ impl Secured {
         };
         wait_for("the ACL", || write("127.0.0.2", 200))?;
         write("127.0.0.1", 403)?;
+        // Two addresses share an instance, but only where the ACLs allow it.
+        let mut deny = acl.clone();
+        for (name, value) in [
+            ("resource_name", "greetings"),
+            ("host", "127.0.0.4"),
+            ("operation", "READ"),
+            ("permission", "DENY"),
+        ] {
+            deny[name] = value.into();
+        }
+        self.call("admin", &format!("POST {}/acls", self.v3), &["-d", &deny.to_string()], 201)?;
+        self.call(
+            "bob",
+            "POST /consumers/two",
+            &["-d", r#"{"name":"i","auto.offset.reset":"earliest"}"#],
+            200,
+        )?;
+        self.call(
+            "bob",
+            "POST /consumers/two/instances/i/subscription",
+            &["-d", r#"{"topics":["greetings"]}"#],
+            204,
+        )?;
+        let read = |address, status| {
+            self.call(
+                "bob",
+                "GET /consumers/two/instances/i/records?max_bytes=1&timeout=20000",
+                &["--interface", address],
+                status,
+            )
+        };
+        ensure!(read("127.0.0.1", 200)? != read("127.0.0.2", 200)?, "another address got the same record");
+        read("127.0.0.4", 403)?;
         let delete = format!(
             "DELETE {}/acls?resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY",
             self.v3

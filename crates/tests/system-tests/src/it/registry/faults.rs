@@ -113,7 +113,7 @@ fn pause(is_leader: bool) -> Result<()> {
     let (write, late) = ("POST /subjects/late-value/versions", avro("Late", 0));
     let queue = |line: &str, body: &Value| {
         let mut connection = Connection::open(sleeper.port)?;
-        connection.send(&sleeper.request(line, body)).map(|()| connection)
+        connection.send(sleeper.request(line, body)).map(|()| connection)
     };
     let queued_reads = reads.iter().map(|(path, _)| queue(&format!("GET {path}"), &Value::Null));
     let queued_reads = queued_reads.collect::<Result<Vec<_>>>()?;
