@@ -38,6 +38,8 @@ mod start_error;
 #[cfg(test)]
 mod status_doc;
 mod storage;
+#[cfg_attr(not(feature = "iceberg"), path = "tables/disabled.rs")]
+mod tables;
 #[cfg_attr(not(feature = "tiered-storage"), path = "tier/disabled.rs")]
 mod tier;
 

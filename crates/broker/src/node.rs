@@ -224,6 +224,7 @@ impl Node {
         lifecycle.pause().end();
         services.audit.flush();
         lifecycle.enter(Phase::Leaving);
+        services.tables.stop();
         services.mirrors.stop();
         controller.leave_cluster();
         lifecycle.enter(Phase::Stopping);
@@ -252,6 +253,7 @@ impl Node {
         }
         services.lifecycle.pause().end();
         services.lifecycle.enter(Phase::Stopping);
+        services.tables.stop();
         services.mirrors.stop();
         services.tier.iter().for_each(|tier| tier.stop(false));
         // Abort writes that are waiting for disk space.

@@ -37,6 +37,7 @@ use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
 use crate::share::{Persister, ShareCoordinator, SharePartitionManager};
 use crate::storage::dirs::{DiskEvents, DiskMonitor};
+use crate::tables::Tables;
 use crate::tier::TieredStorage;
 
 /// Passes another broker's message to the HTTP API. The result is `None` if that has stopped.
@@ -64,6 +65,7 @@ pub(crate) struct Services {
     pub(crate) fetch_sessions: FetchSessionCache,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) mirrors: Arc<Mirrors>,
+    pub(crate) tables: Arc<Tables>,
     pub(crate) movers: Arc<LogDirMover>,
     pub(crate) cleaners: Arc<LogCleaner>,
     /// This node's copy of the schema registry.

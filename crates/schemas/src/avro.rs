@@ -15,6 +15,7 @@ mod link;
 mod logical;
 mod parse;
 mod print;
+pub(crate) mod rows;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -7,6 +7,7 @@ mod compare;
 mod graph;
 mod pattern;
 mod resolve;
+pub(crate) mod rows;
 #[cfg(test)]
 mod tests;
 mod validate;

@@ -6,6 +6,7 @@ mod json;
 mod json_text;
 mod limits;
 mod protobuf;
+pub mod rows;
 mod schema;
 #[cfg(test)]
 mod tests;

@@ -20,6 +20,7 @@ mod pool;
 mod print;
 mod registries;
 mod rewrite;
+pub(crate) mod rows;
 mod scan;
 mod serialize;
 #[cfg(test)]
@@ -172,10 +173,15 @@ impl Schema {
         })
     }
 
-    pub(super) fn decode(&self, mut payload: &[u8], is_standard: bool) -> Result<String, String> {
+    /// Returns the message that a payload's indexes mean, and the bytes after them.
+    pub(super) fn split_message<'a>(&self, mut payload: &'a [u8]) -> Result<(usize, &'a [u8]), String> {
         let (id, other) = indexes::read(&self.types, &mut payload)?;
         let fits = |id| validate::message(&self.types, id, payload).is_ok();
-        let id = other.filter(|other| !fits(id) && fits(*other)).unwrap_or(id);
+        Ok((other.filter(|other| !fits(id) && fits(*other)).unwrap_or(id), payload))
+    }
+
+    pub(super) fn decode(&self, payload: &[u8], is_standard: bool) -> Result<String, String> {
+        let (id, payload) = self.split_message(payload)?;
         let name =
             (self.types.top().written.first() != Some(&id)).then(|| self.types.message(id).name.as_str());
         decode::to_json(&self.descriptor(id)?, payload, name, is_standard)

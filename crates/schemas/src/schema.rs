@@ -63,12 +63,12 @@ impl Import {
 
 /// A parsed schema with its references.
 pub struct Schema {
-    parsed: Parsed,
+    pub(crate) parsed: Parsed,
     /// The bytes that the references leave for the text.
     max_text_bytes: usize,
 }
 
-enum Parsed {
+pub(crate) enum Parsed {
     Avro(avro::Schema),
     Protobuf(protobuf::Schema),
     Json(json::Schema),

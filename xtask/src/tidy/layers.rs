@@ -166,6 +166,21 @@ const RULES: &[CrateRule] = &[
             "ottla-schemas",
         ]),
     ),
+    rule(
+        "ottla-iceberg",
+        4,
+        Some(&[
+            "ottla-admin",
+            "ottla-client",
+            "ottla-config",
+            "ottla-import",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-remote-storage",
+            "ottla-schemas",
+            "ottla-status",
+        ]),
+    ),
     rule("ottla-broker", 5, None),
     rule(
         "ottla-record-tools",

@@ -71,6 +71,7 @@ const BROKER: &[Module] = &[
             "storage",
         ],
     ),
+    ("tables", &["controller", "lifecycle", "metadata", "partition", "registry", "start_error"]),
     ("reply", &["controller", "security", "storage"]),
     ("fetch", &["coordinator", "partition", "reply", "storage"]),
     ("share", &["config", "coordinator", "lifecycle", "metadata", "partition", "reply", "storage"]),
@@ -170,10 +171,12 @@ const PARTS: &[&str] = &[
     "security",
     "share",
     "storage",
+    "tables",
     "tier",
 ];
 
 const ALL_BUT_NODE: &[&str] = &[
+    "tables",
     "audit",
     "audit_writer",
     "balancer",

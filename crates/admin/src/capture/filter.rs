@@ -8,7 +8,8 @@ use ottla_pattern::JavaPattern;
 use crate::{Error, Result};
 
 /// Topics whose records have a meaning only in their own cluster.
-const NEVER: [&str; 7] = [
+const NEVER: [&str; 8] = [
+    ottla_base::TABLES_TOPIC,
     ottla_base::AUDIT_TOPIC,
     ottla_base::HTTP_TOPIC,
     OFFSETS_TOPIC,
@@ -38,7 +39,7 @@ type Pattern = (String, JavaPattern);
 pub struct TopicFilter {
     include: Option<Vec<Pattern>>,
     exclude: Vec<Pattern>,
-    always: Option<String>,
+    always: BTreeSet<String>,
     never: BTreeSet<String>,
 }
 
@@ -55,8 +56,14 @@ impl TopicFilter {
 
     /// Selects this topic too, whatever the patterns say.
     #[must_use]
-    pub fn with_topic(self, name: &str) -> TopicFilter {
-        TopicFilter { always: Some(name.to_owned()), ..self }
+    pub fn with_topic(mut self, name: &str) -> TopicFilter {
+        self.always.insert(name.to_owned());
+        self
+    }
+
+    /// Selects exactly these topics.
+    pub fn only(names: BTreeSet<String>) -> TopicFilter {
+        TopicFilter { include: Some(Vec::new()), always: names, ..TopicFilter::default() }
     }
 
     /// Leaves out these topics, whatever the patterns say.
@@ -72,7 +79,7 @@ impl TopicFilter {
         !NEVER.contains(&name)
             && !name.starts_with(MIRROR_PREFIX)
             && !self.never.contains(name)
-            && (self.always.as_deref() == Some(name)
+            && (self.always.contains(name)
                 || self
                     .include
                     .as_deref()

@@ -63,6 +63,8 @@ pub struct CaptureOptions {
     /// The topics of the last point of an earlier run. The points go on without any other topic until its copy has caught up.
     /// With `None`, the first point waits for every topic that can be read.
     pub established: Option<BTreeSet<String>>,
+    /// Whether points have their [undecided transactions](ottla_import::PartitionPoint::undecided).
+    pub lists_undecided: bool,
 }
 
 impl CaptureOptions {
@@ -77,6 +79,7 @@ impl CaptureOptions {
             awaits_schemas: false,
             schemas_topic: DEFAULT_TOPIC.to_owned(),
             established: None,
+            lists_undecided: false,
         }
     }
 }

@@ -136,7 +136,9 @@ fn layout(name: &str, topic: &mut MetadataResponseTopic) -> Attempt<Layout> {
 /// Returns the settings that a copy of the topic needs.
 pub(crate) fn copied_settings(entries: Vec<ConfigEntry>) -> Configs {
     let mut configs = Configs::new();
-    for entry in entries.into_iter().filter(|entry| !entry.is_sensitive && entry.name != STATE_KEY) {
+    // A table belongs to the warehouse of its own cluster.
+    let is_local = |name: &str| name == STATE_KEY || name.starts_with(ottla_config::topic::table::KEY_PREFIX);
+    for entry in entries.into_iter().filter(|entry| !entry.is_sensitive && !is_local(&entry.name)) {
         let Some(value) = entry.value else { continue };
         // The reported source is no guide: Apache Kafka shows a `retention.ms` from `log.retention.hours` as the default.
         let is_changed_default = RETENTION_KEYS.contains(&entry.name.as_str())

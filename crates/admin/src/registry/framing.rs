@@ -111,7 +111,7 @@ impl<'a> Framed<'a> {
     }
 
     /// Returns the bytes that follow the ID in the wire format.
-    pub(super) fn payload(&self, schema: &Schema) -> Cow<'a, [u8]> {
+    pub fn payload(&self, schema: &Schema) -> Cow<'a, [u8]> {
         match self.indexes.filter(|_| schema.format() == Format::Protobuf) {
             None => Cow::Borrowed(self.payload),
             // A zero byte selects the first message.

@@ -43,6 +43,8 @@ mod request;
 mod rivals;
 pub(crate) mod stalled_disks;
 mod start;
+#[cfg(feature = "schema-registry")]
+mod state_topics;
 #[cfg(test)]
 mod tests;
 mod transport;

@@ -387,6 +387,7 @@ fn may_write_internal(call: &Call<'_>, topic: &str, records: &[u8]) -> bool {
     match topic {
         ottla_base::AUDIT_TOPIC => conditional::is_audit_batch(call, records),
         ottla_base::HTTP_TOPIC => call.context.keeps_http_state,
+        ottla_base::TABLES_TOPIC => conditional::condition(call, records).is_some(),
         _ => call.head.client_id == Some(ADMIN_CLIENT_ID),
     }
 }

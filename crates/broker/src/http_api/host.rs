@@ -5,29 +5,25 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use ottla_admin::registry::{Credentials, RegistryClient, RegistryError, SettingNames, Transport};
+use ottla_admin::registry::RegistryError;
 use ottla_base::HTTP_TOPIC;
 use ottla_client::Security;
 use ottla_config::SecurityProtocol;
 use ottla_metadata::Image;
 use ottla_metadata::image::ConfigResource;
-use ottla_protocol::ErrorCode;
+
 use ottla_protocol::messages::EnvelopeRequest;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
 use ottla_rest::{Boxed, Caller, Host, Identity, Registry};
 use ottla_security::Principal;
 use ottla_security::authorizer::Acls;
 use parking_lot::Mutex;
-use tracing::info;
 
 use crate::controller::Client;
-use crate::registry::RegistryServer;
+use crate::registry::{RegistryServer, external_registry};
 use crate::request::delegation::Kind;
 use crate::security::principal::named;
 use crate::services::Services;
-
-const NAMES: SettingNames =
-    SettingNames::new("ottla.ops.schema.registry.url", "ottla.ops.schema.registry.user.info");
 
 pub(super) struct Broker {
     services: Arc<Services>,
@@ -101,8 +97,7 @@ impl Host for Broker {
     }
 
     fn create_state_topic(&self) -> Boxed<'_, Result<(), String>> {
-        let replication_factor = self.services.config.file().groups.offsets_replication_factor;
-        let configs = [
+        const CONFIGS: &[(&str, &str)] = &[
             ("cleanup.policy", "delete"),
             // How long an idempotency key is remembered.
             ("retention.ms", "3600000"),
@@ -111,81 +106,23 @@ impl Host for Broker {
             ("segment.bytes", "67108864"),
             // A marker has the offsets of a whole request.
             ("max.message.bytes", "4194304"),
-            ("compression.type", "producer"),
-            ("min.insync.replicas", if replication_factor >= 3 { "2" } else { "1" }),
-            ("unclean.leader.election.enable", "false"),
         ];
-        let config = |(name, value): (&str, &str)| CreatableTopicConfig {
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-        };
-        let topic = CreatableTopic {
-            name: HTTP_TOPIC.to_owned(),
-            num_partitions: ottla_rest::PARTITIONS,
-            replication_factor,
-            assignments: Vec::new(),
-            configs: configs.map(config).into(),
-        };
-        Box::pin(async move {
-            let response = self.services.controller().create_own_topics(vec![topic]).await;
-            let result = response
-                .map_err(|why| format!("failed to create {HTTP_TOPIC}: {why}"))?
-                .topics
-                .pop()
-                .unwrap_or_default();
-            let remedy = match ErrorCode::from_i16(result.error_code) {
-                Some(ErrorCode::TopicAlreadyExists) => return Ok(()),
-                Some(ErrorCode::None) => {
-                    info!(
-                        "created {HTTP_TOPIC} for the HTTP API, with replication factor {replication_factor}"
-                    );
-                    return Ok(());
-                }
-                Some(ErrorCode::InvalidReplicationFactor) => {
-                    "; start more brokers, or lower offsets.topic.replication.factor"
-                }
-                Some(ErrorCode::TopicAuthorizationFailed) => {
-                    "; allow the nodes' principal Create on the topic"
-                }
-                _ => "",
-            };
-            Err(format!(
-                "failed to create {HTTP_TOPIC}: {}{remedy}",
-                result.error_message.unwrap_or_default().trim_end_matches('.')
-            ))
-        })
+        let (controller, replicas) = (self.services.controller(), &self.services.replicas);
+        Box::pin(controller.create_state_topic(
+            replicas,
+            (HTTP_TOPIC, "the HTTP API"),
+            ottla_rest::PARTITIONS,
+            CONFIGS,
+        ))
     }
 
     fn registry(&self, caller: &Caller) -> Option<Result<Registry, RegistryError>> {
-        let setting =
-            |key| self.services.config.file().settings().text(key).filter(|text| !text.trim().is_empty());
-        if let Some(url) = setting("ottla.ops.schema.registry.url") {
-            let credentials = setting("ottla.ops.schema.registry.user.info").map(Credentials::Basic);
-            return Some(
-                RegistryClient::new(&url, &|_| None, credentials, NAMES)
-                    .map(|client| Registry { client, is_shared: true }),
-            );
+        if let Some(client) = external_registry(self.services.config.file()) {
+            return Some(client.map(|client| Registry { client, is_shared: true }));
         }
-        let server = self.registry.clone()?;
-        let client = RegistryClient::in_process(
-            server.port.url.clone(),
-            Box::new(InProcess(server, caller.clone())),
-            NAMES,
-        );
-        Some(Ok(Registry { client, is_shared: false }))
-    }
-}
-
-/// This broker's registry, which authorizes the caller itself.
-struct InProcess(Arc<RegistryServer>, Caller);
-
-impl Transport for InProcess {
-    fn call(&self, method: &str, target: &str, body: Option<String>) -> Boxed<'static, (u16, String)> {
-        let InProcess(server, caller) = self;
         let principal = Some(principal(&caller.principal)).filter(|it| *it != Principal::anonymous());
-        Box::pin(
-            server
-                .call((principal, caller.address, "ottla-http"), (method, target, body.unwrap_or_default())),
-        )
+        let client =
+            self.registry.as_ref()?.client(Some((principal, caller.address, ottla_base::HTTP_CLIENT_ID)));
+        Some(Ok(Registry { client, is_shared: false }))
     }
 }

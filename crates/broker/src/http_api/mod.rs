@@ -2,6 +2,8 @@
 
 mod cors;
 mod host;
+#[cfg(feature = "iceberg")]
+mod iceberg;
 
 use std::io;
 use std::sync::{Arc, OnceLock, Weak};
@@ -55,6 +57,8 @@ pub(crate) struct ApiServer {
 struct Api {
     gateway: Arc<Gateway>,
     cors: Cors,
+    #[cfg(feature = "iceberg")]
+    tables: Arc<ottla_iceberg::Agent>,
 }
 
 impl ApiServer {
@@ -89,7 +93,12 @@ impl ApiServer {
             std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(CORES_PER_THREAD));
         self.port.start(node, threads, |_, runtime| {
             services.http_receiver.get_or_init(|| receiver(Arc::downgrade(&gateway), runtime.clone()));
-            Arc::new(Api { gateway, cors: Cors::new(settings.list("ottla.http.cors.origins")) })
+            Arc::new(Api {
+                gateway,
+                cors: Cors::new(settings.list("ottla.http.cors.origins")),
+                #[cfg(feature = "iceberg")]
+                tables: services.tables.agent.clone(),
+            })
         })
     }
 
@@ -173,11 +182,20 @@ impl Api {
         if !client.shared.wait_until_ready().await {
             return Error::unavailable("this broker is starting").into();
         }
+        #[cfg(feature = "iceberg")]
+        let request = match iceberg::admit(client, request).await {
+            Ok(request) => request,
+            Err(token) => return token,
+        };
         let principal = match authentication::authenticate(client, request.headers()).await {
             Ok(principal) => principal,
             Err(Rejection::Overloaded(why)) => return Error::unavailable(why).into(),
             Err(Rejection::Unauthenticated(why)) => {
                 let mut response = Response::from(Error::new(40101, why));
+                #[cfg(feature = "iceberg")]
+                if iceberg::is_requested(&request) {
+                    response = iceberg::unauthenticated(why);
+                }
                 authentication::challenges(client)
                     .for_each(|it| _ = response.headers_mut().append(WWW_AUTHENTICATE, it));
                 return response;
@@ -196,7 +214,13 @@ impl Api {
         });
         let caller =
             Caller { principal: principal.as_str().to_owned(), address: client.address.ip().to_canonical() };
-        let response = self.gateway.respond(caller, request).await;
+        let response = match request {
+            #[cfg(feature = "iceberg")]
+            request if iceberg::is_requested(&request) => {
+                iceberg::respond(&self.tables, client, principal.clone(), request).await
+            }
+            request => self.gateway.respond(caller, request).await,
+        };
         // The broker that denies it may see a connection that several addresses share.
         if let Some((method, uri, agent)) = audited.filter(|_| response.status() == StatusCode::FORBIDDEN) {
             let agent = agent.as_ref().map(HeaderValue::to_str).and_then(Result::ok).unwrap_or_default();

@@ -2,6 +2,7 @@
 //!
 //! It has threads of its own, which accept connections and authenticate clients. A [`Service`] handles the requests.
 
+mod access;
 pub(crate) mod authentication;
 pub(crate) mod browsers;
 mod connections;

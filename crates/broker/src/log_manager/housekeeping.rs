@@ -80,6 +80,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         (flush_every.clamp(1, 3_600_000), Job::EachDir(flush)),
         (REMOVAL_MS, Job::EachDir(remove_files)),
         (REMOVAL_MS, Job::EachDir(retry_log_starts)),
+        (REMOVAL_MS, Job::EachDir(table_offsets)),
         (RELEASE_MS, Job::EachDir(release)),
         (ALARMS_MS, Job::EachDir(clear_alarms)),
         (BUDGET_MS.min(millis(log.retention_check_interval_ms)), Job::AllDirs(budget::keep)),
@@ -115,16 +116,21 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
 
 fn retention(replicas: &ReplicaManager, dir: usize) {
     replicas.brokers().tier().into_iter().for_each(|tier| tier.confirm_store());
-    replicas.partitions().in_dir(dir).iter().for_each(|partition| retain(partition, wall_ms()));
+    let is_low = replicas.dirs().get(dir).is_some_and(|dir| dir.log().level() >= Level::Low);
+    replicas.partitions().in_dir(dir).iter().for_each(|partition| retain(partition, wall_ms(), is_low));
 }
 
 /// Applies retention to all partitions as of `now_ms`.
 pub(crate) fn retention_at(replicas: &Arc<ReplicaManager>, now_ms: i64) {
-    replicas.partitions().all().iter().for_each(|partition| retain(partition, now_ms));
+    replicas.partitions().all().iter().for_each(|partition| retain(partition, now_ms, false));
 }
 
-fn retain(partition: &Arc<Partition>, now_ms: i64) {
-    match partition.apply_retention(now_ms) {
+fn retain(partition: &Arc<Partition>, now_ms: i64, is_disk_low: bool) {
+    match if is_disk_low {
+        partition.apply_retention_despite_table(now_ms)
+    } else {
+        partition.apply_retention(now_ms)
+    } {
         Ok(0) => {}
         Ok(segments) => {
             info!("retention deleted {segments} segments of {}-{}", partition.topic(), partition.index())
@@ -132,6 +138,18 @@ fn retain(partition: &Arc<Partition>, now_ms: i64) {
         Err(error) => {
             error!("failed to apply retention to {}-{}: {error}", partition.topic(), partition.index())
         }
+    }
+}
+
+fn table_offsets(replicas: &ReplicaManager, dir: usize) {
+    let floors = replicas.brokers().table_floors.load_full();
+    if floors.is_empty() {
+        return;
+    }
+    for partition in replicas.partitions().in_dir(dir) {
+        let offset =
+            floors.get(&partition.topic_id()).and_then(|offsets| offsets.get(partition.index() as usize));
+        offset.into_iter().for_each(|offset| partition.set_table_offset(*offset));
     }
 }
 

@@ -20,9 +20,9 @@ pub(crate) fn is_internal(name: &str) -> bool {
     is_of_coordinator(name) || is_of_ottla(name)
 }
 
-/// Whether it is the audit log or the state of the HTTP API, which the nodes create with settings of their own.
+/// Whether it is the audit log or the state of the HTTP API or of the Iceberg tables, which the nodes create with settings of their own.
 pub(crate) fn is_of_ottla(name: &str) -> bool {
-    [ottla_base::AUDIT_TOPIC, ottla_base::HTTP_TOPIC].contains(&name)
+    [ottla_base::AUDIT_TOPIC, ottla_base::HTTP_TOPIC, ottla_base::TABLES_TOPIC].contains(&name)
 }
 
 /// Whether the topic holds the state of a coordinator.
@@ -45,10 +45,16 @@ pub(crate) fn is_needed_to_free_space(name: &str) -> bool {
 pub(crate) fn force_safe_settings(name: &str, node: &NodeConfig, settings: &mut Overrides) {
     let is_remote_metadata = name == ottla_tiering::METADATA_TOPIC;
     if is_remote_metadata || is_internal(name) {
-        settings.retain(|key, _| !key.starts_with("remote.") && !key.starts_with("local.retention."));
+        settings.retain(|key, _| {
+            !key.starts_with("remote.")
+                && !key.starts_with("local.retention.")
+                && key != ottla_config::topic::table::MODE
+        });
     }
     // Events have no keys, and idempotency keys must expire.
-    if is_of_ottla(name) {
+    if name == ottla_base::TABLES_TOPIC {
+        settings.insert("cleanup.policy".to_owned(), "compact".to_owned());
+    } else if is_of_ottla(name) {
         settings.insert("cleanup.policy".to_owned(), "delete".to_owned());
     }
     if is_remote_metadata {

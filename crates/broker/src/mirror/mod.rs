@@ -160,11 +160,7 @@ impl Host for Broker {
     }
 
     fn listener(&self) -> (String, Security) {
-        let (image, listener) =
-            (self.replicas.image(), &self.replicas.static_config().listeners.inter_broker_name);
-        let endpoint = image.broker(self.broker_id()).and_then(|broker| broker.endpoint(listener));
-        let address = endpoint.map(|it| format!("[{}]:{}", it.host, it.port)).unwrap_or_default();
-        (address, self.replicas.dynamic_config().outbound().to_brokers.clone())
+        self.replicas.own_listener()
     }
 
     fn outbound(&self, security: Security) -> Security {

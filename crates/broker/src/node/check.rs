@@ -37,6 +37,7 @@ pub(super) fn errors(config: &NodeConfig) -> Vec<StartError> {
         errors.extend(listen::check_address(config, listener, is_stopped).err());
     }
     errors.extend(Authorization::of(config, None).err());
+    errors.extend(crate::tables::Tables::check(config).err());
     errors.extend(super::HttpPorts::check(config, is_stopped).err());
     errors
 }

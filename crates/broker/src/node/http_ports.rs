@@ -58,6 +58,8 @@ impl HttpPorts {
             gate: services.config.outbound().gate.clone(),
         };
         self.registry.iter().try_for_each(|server| server.start(parts.clone(), services.schemas.clone()))?;
+        #[cfg(feature = "iceberg")]
+        self.registry.iter().for_each(|server| services.tables.use_registry(server.clone()));
         self.api.iter().try_for_each(|server| server.start(parts.clone(), services, self.registry.clone()))
     }
 
@@ -87,7 +89,7 @@ impl HttpPorts {
         request: (&str, &str, String),
     ) -> Option<impl Future<Output = (u16, String)> + Send + use<>> {
         let principal = user.filter(|user| !user.is_empty()).map(ottla_security::Principal::user);
-        self.registry.as_ref().map(|server| server.call((principal, address, "ottla-console"), request))
+        self.registry.as_ref().map(|server| server.call(Some((principal, address, "ottla-console")), request))
     }
 
     pub(super) fn report_metrics(&self, sink: &mut MetricSink<'_>) {

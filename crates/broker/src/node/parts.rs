@@ -72,6 +72,7 @@ pub(super) fn services(
         fetch_sessions: FetchSessionCache::for_consumers(file.requests.fetch_session_slots.max(0) as usize),
         fetchers: Arc::default(),
         mirrors: Arc::default(),
+        tables: Arc::new(crate::tables::Tables::open(&replicas)?),
         movers: Arc::default(),
         cleaners: Arc::default(),
         schemas: Arc::new(SchemaStore::new(&replicas, audit.clone())),
@@ -221,6 +222,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     let balancer = crate::balancer::run(replicas.clone(), controller.clone(), inter_broker.clone());
     supervise::spawn(lifecycle, "balancer", balancer);
     supervise::spawn(lifecycle, "mirror manager", services.mirrors.clone().run(replicas.clone()));
+    supervise::spawn(lifecycle, "table manager", services.tables.clone().run(controller.clone()));
     supervise::spawn(lifecycle, "ISR watch", alter_partition::watch(replicas.clone()));
     supervise::spawn(lifecycle, "replica fetcher manager", services.fetchers.clone().run(replicas.clone()));
 }

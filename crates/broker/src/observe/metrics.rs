@@ -178,6 +178,7 @@ impl Services {
         self.tier.iter().for_each(|tier| tier.report_metrics(sink));
         self.schemas.report_metrics(sink);
         self.mirrors.report_metrics(sink);
+        self.tables.report_metrics(sink);
         const SHRINKS: Family = counter(
             "kafka_server_replicamanager_isrshrinks_total",
             "ISR shrinks of partitions that this node leads.",

@@ -64,6 +64,7 @@ impl Services {
         seen.notices.extend(self.replicas.brokers().alarms.notices());
         seen.notices.extend(self.certificate_notices());
         seen.notices.extend(self.audit.notice());
+        seen.notices.extend(self.tables.notices());
         seen.notices.extend(self.cleaners.warnings());
         seen.notices.extend(self.replicas.wait_notices());
         seen.notices.extend(self.quotas.storage_notice());

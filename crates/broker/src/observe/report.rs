@@ -84,6 +84,7 @@ impl Services {
                 self.certificate_notices(),
                 self.audit.notice().into_iter().collect(),
                 self.cleaners.warnings(),
+                self.tables.notices(),
                 self.replicas.wait_notices(),
                 stopped,
             ]

@@ -84,6 +84,8 @@ pub(crate) struct BrokerRegistry {
     producer_order: Mutex<ProducerOrder>,
     tier: OnceLock<Weak<dyn RemoteTier>>,
     pub(crate) alarms: Alarms,
+    /// For each topic with an Iceberg table, the offset of each partition before which the table has every record.
+    pub(crate) table_floors: ArcSwap<std::collections::BTreeMap<uuid::Uuid, Vec<i64>>>,
     pub(crate) repairs: Repairs,
     pub(super) waits: Waits,
     pub(crate) deletions: RecordedDeletions,
@@ -143,6 +145,7 @@ impl BrokerRegistry {
             tier: OnceLock::new(),
             controller_contact: ControllerContact::default(),
             alarms: Alarms::default(),
+            table_floors: ArcSwap::default(),
             repairs: Repairs::default(),
             waits: Waits::default(),
             deletions: RecordedDeletions::default(),

@@ -15,6 +15,21 @@ impl Partition {
         self.delete_segments(|replica, remote, host| replica.apply_retention(remote, now_ms, host))
     }
 
+    /// Applies retention even to the records that the topic's table lacks, because a full disk would stop all producers.
+    pub(crate) fn apply_retention_despite_table(self: &Arc<Self>, now_ms: i64) -> Result<usize, Error> {
+        self.delete_segments(|replica, remote, host| {
+            let offset = replica.set_table_offset(i64::MAX);
+            let deleted = replica.apply_retention(remote, now_ms, host);
+            replica.set_table_offset(offset);
+            deleted
+        })
+    }
+
+    /// Lets retention and compaction go up to the offset before which the topic's table has every record.
+    pub(crate) fn set_table_offset(&self, offset: i64) {
+        self.state.lock().replica.set_table_offset(offset);
+    }
+
     fn delete_segments(
         self: &Arc<Self>,
         delete: impl FnOnce(&mut Replica, Option<&RemoteLog>, &ReplicaHost<'_>) -> Result<usize, Error>,

@@ -234,6 +234,14 @@ impl ReplicaManager {
         self.config().log.producer_id_expiration_ms.into()
     }
 
+    /// Returns the address of this broker's inter-broker listener, and the settings with which the node connects to it.
+    pub(crate) fn own_listener(&self) -> (String, ottla_client::Security) {
+        let (image, listener) = (self.image(), &self.static_config().listeners.inter_broker_name);
+        let endpoint = image.broker(self.node_id()).and_then(|broker| broker.endpoint(listener));
+        let address = endpoint.map(|it| format!("[{}]:{}", it.host, it.port)).unwrap_or_default();
+        (address, self.dynamic_config().outbound().to_brokers.clone())
+    }
+
     /// Returns a topic's configuration: its overrides on top of the broker defaults. Raises an alarm if a setting cannot be
     /// read.
     pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicConfig> {

@@ -21,6 +21,7 @@ use crate::http_port::metrics::Names;
 use crate::http_port::{Client, HttpPort, PortKind, PortParts, Service, Shared, Workers};
 use crate::start_error::StartError;
 use authorization::Permissions;
+pub(crate) use in_process::external_registry;
 
 pub(crate) static REGISTRY_PORT: PortKind = PortKind {
     prefix: "ottla.schema.registry.",

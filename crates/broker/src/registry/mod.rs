@@ -5,7 +5,7 @@ mod store;
 mod validation;
 mod verdict;
 
-pub(crate) use http::{REGISTRY_PORT, RegistryServer};
+pub(crate) use http::{REGISTRY_PORT, RegistryServer, external_registry};
 pub(crate) use store::SchemaStore;
 pub(crate) use validation::RecordValidator;
 pub(crate) use verdict::{InvalidBatch, Verdict};

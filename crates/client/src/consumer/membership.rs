@@ -313,5 +313,6 @@ fn is_internal(topic: &str) -> bool {
             | "__share_group_state"
             | ottla_base::AUDIT_TOPIC
             | ottla_base::HTTP_TOPIC
+            | ottla_base::TABLES_TOPIC
     )
 }

@@ -18,3 +18,6 @@ pub const AUDIT_TOPIC: &str = "__ottla_audit";
 pub const HTTP_TOPIC: &str = "__ottla_http";
 /// The client ID of the HTTP API's connections.
 pub const HTTP_CLIENT_ID: &str = "ottla-http";
+
+/// The topic with the commits of the Iceberg tables.
+pub const TABLES_TOPIC: &str = "__ottla_tables";

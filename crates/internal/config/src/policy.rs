@@ -23,13 +23,14 @@ const REPLICAS: [&str; 2] = ["ottla.policy.replication.factor.min", "ottla.polic
 const CONFIG: &str = "ottla.policy.config.";
 
 /// The topics that brokers need, and create with settings of their own.
-const INTERNAL: [&str; 6] = [
+const INTERNAL: [&str; 7] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
     "__remote_log_metadata",
     ottla_base::AUDIT_TOPIC,
     ottla_base::HTTP_TOPIC,
+    ottla_base::TABLES_TOPIC,
 ];
 
 /// A change that breaks a rule. The message names the rule.

@@ -5,6 +5,7 @@ pub mod mirror;
 mod remote;
 mod schema_validation;
 mod stored;
+pub mod table;
 
 use std::collections::BTreeMap;
 
@@ -131,6 +132,8 @@ pub struct TopicConfig {
     pub remote_copy_lag_bytes: i64,
     /// `ottla.schema.validation.key` and `ottla.schema.validation.value`
     pub schema_validation: [SchemaValidation; 2],
+    /// `ottla.iceberg.*`
+    pub table: table::TableConfig,
     /// Whether a setting that governs deletion cannot be read, so that nothing may be deleted or compacted.
     pub is_deletion_suspended: bool,
     /// `ottla.import`, or its text if that is invalid.
@@ -232,6 +235,7 @@ impl TopicConfig {
             remote_copy_lag_ms: read.long("remote.copy.lag.ms"),
             remote_copy_lag_bytes: read.long("remote.copy.lag.bytes"),
             schema_validation: schema_validation::read(&read),
+            table: table::read(&read),
             is_deletion_suspended: false,
             import: value(STATE_KEY)
                 .map(|text| text.to_java())
@@ -351,6 +355,21 @@ pub fn validate_topic(
             "A topic with errors.deadletterqueue.group.enable=true cannot validate schemas, because a rejected dead letter \
              would be lost. Remove ottla.schema.validation.key and ottla.schema.validation.value.",
         ));
+    }
+    if let Some(Err(why)) = after.get(table::PARTITION_BY).map(|text| table::parse_partitioning(text)) {
+        return Err(ConfigError::config(format!(
+            "Invalid value for configuration {}: {why}",
+            table::PARTITION_BY
+        )));
+    }
+    if rules.table.mode != table::Mode::None
+        && !is_kept(table::MODE)
+        && settings.text(table::WAREHOUSE).is_none()
+    {
+        return Err(ConfigError::config(format!(
+            "A topic can be an Iceberg table only if {} is set on every node, the controllers included.",
+            table::WAREHOUSE
+        )));
     }
     let config = rules;
     config.consistent()?;

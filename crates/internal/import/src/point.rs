@@ -53,12 +53,16 @@ pub struct PartitionPoint {
     /// The producers whose transaction is open at `end_offset` and commits. Every other open transaction aborts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commits: Vec<ProducerId>,
+    /// The first offset of each of those other transactions, if the tracker [lists them](crate::Tracker::listing_undecided). They may
+    /// still commit at the source. It is not stored.
+    #[serde(skip)]
+    pub undecided: BTreeMap<ProducerId, Offset>,
 }
 
 impl PartitionPoint {
     /// Creates the point of a partition in which no open transaction commits.
     pub fn new(log_start: Offset, end_offset: Offset) -> PartitionPoint {
-        PartitionPoint { log_start, end_offset, commits: Vec::new() }
+        PartitionPoint { log_start, end_offset, ..PartitionPoint::default() }
     }
 }
 

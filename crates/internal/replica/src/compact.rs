@@ -137,6 +137,7 @@ impl Cleaning {
         owner.write_checkpoint(CheckpointKind::RecoveryPoint);
         let begin = |replica: &mut Replica| {
             let rules = replica.compaction_rules()?;
+            replica.apply_floor();
             let log = replica.log_mut()?;
             let from = log.first_dirty();
             Some(log.begin_compaction(&rules, now_ms).map(|begun| begun.map(|it| (Box::new(it), from))))
@@ -183,6 +184,7 @@ impl Replica {
     pub fn backlog(&mut self, complete_at_bytes: Option<u32>, now_ms: i64) -> Result<Option<Backlog>, Error> {
         let Some(rules) = self.compaction_rules() else { return Ok(None) };
         let rules = CompactionRules { complete_at_bytes, ..rules };
+        self.apply_floor();
         let Some(log) = &mut self.log else { return Ok(None) };
         log.roll_for_compaction(&rules, now_ms)?;
         let dirtiness = log.dirtiness(&rules, now_ms)?;

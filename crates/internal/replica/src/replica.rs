@@ -32,6 +32,8 @@ pub struct Replica {
     pub(crate) role: Role,
     pub(crate) leader_epoch: i32,
     pub(crate) tier_hold: TierHold,
+    /// The offset before which the topic's Iceberg table is known to have every record.
+    pub(crate) table_offset: i64,
     pub(crate) config: Arc<TopicConfig>,
     pub(crate) effects: Effects,
     pub(crate) notified: NotifiedOffsets,
@@ -76,6 +78,7 @@ impl Replica {
             log: Some(log),
             role,
             tier_hold: TierHold::None,
+            table_offset: 0,
             config,
             effects: Effects::default(),
             segment_flush: SegmentFlush::default(),

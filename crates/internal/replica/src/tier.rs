@@ -77,6 +77,7 @@ impl Replica {
         now_ms: i64,
         host: &impl Host,
     ) -> Result<usize, Error> {
+        self.apply_floor();
         let config = self.config.clone();
         let (rules, checkpointed) = (config.remote(), self.log_start.durable(i64::MAX));
         let deleted =
@@ -101,6 +102,26 @@ impl Replica {
             });
         self.checkpoint_tiered_start();
         deleted.unwrap_or(Ok(0))
+    }
+
+    /// Sets the offset before which the topic's Iceberg table has every record, and returns the previous one.
+    pub fn set_table_offset(&mut self, offset: i64) -> i64 {
+        std::mem::replace(&mut self.table_offset, offset)
+    }
+
+    /// Returns the offset from which retention and compaction keep the records.
+    fn floor(&self) -> i64 {
+        if self.config.table.mode == ottla_config::topic::table::Mode::None {
+            i64::MAX
+        } else {
+            self.table_offset
+        }
+    }
+
+    /// Call this before retention or compaction.
+    pub(crate) fn apply_floor(&mut self) {
+        let floor = self.floor();
+        self.log.iter_mut().for_each(|log| log.set_floor(floor));
     }
 
     /// Asks for a checkpoint of the log start offset, which the segments of a tiered log do not show.
@@ -142,6 +163,7 @@ impl Replica {
         (view.log_start, view.last_stable_offset) = (log.log_start(), log.last_stable_offset());
         let ends = log.segments().skip(1).map(|(base, _)| base).chain([log.log_end()]);
         view.segments = log.segments().zip(ends).map(|((base, size), end)| (base..end, size)).collect();
+        view.retention_floor = self.floor();
         // An empty `cleanup.policy` keeps records for ever.
         if self.config.cleanup.delete && log.hold().is_none() {
             (view.retention_ms, view.retention_bytes) =

@@ -117,6 +117,12 @@ enum Content {
     Stream(mpsc::Receiver<Bytes>),
 }
 
+impl From<String> for Body {
+    fn from(text: String) -> Body {
+        Reply::new(200, text).into_response(JSON).into_body()
+    }
+}
+
 impl Default for Body {
     fn default() -> Body {
         Body(Content::Whole(None))

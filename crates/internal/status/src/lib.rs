@@ -7,6 +7,7 @@ pub mod problem;
 pub mod recovery;
 pub mod report;
 pub mod scram;
+pub mod table;
 pub mod transaction;
 pub mod usage;
 

@@ -36,6 +36,8 @@ pub struct LeaderView {
     pub retention_ms: i64,
     /// `retention.bytes`; negative for no limit.
     pub retention_bytes: i64,
+    /// Retention keeps the records from this offset on.
+    pub retention_floor: Offset,
 }
 
 impl LeaderView {
@@ -51,6 +53,7 @@ impl LeaderView {
             max_timestamps: Vec::new(),
             retention_ms: -1,
             retention_bytes: -1,
+            retention_floor: Offset::MAX,
         }
     }
 
@@ -146,7 +149,8 @@ impl LeaderView {
                 }
             };
             surplus = surplus.and_then(|surplus| surplus.checked_sub(bytes));
-            if end > self.last_stable_offset || !(surplus.is_some() || self.is_expired(max_timestamp, now_ms))
+            if end > self.last_stable_offset.min(self.retention_floor)
+                || !(surplus.is_some() || self.is_expired(max_timestamp, now_ms))
             {
                 return start;
             }

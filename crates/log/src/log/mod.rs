@@ -109,6 +109,8 @@ pub struct Log {
     was_created: bool,
     /// See [`Log::set_hold`].
     hold: Option<Offset>,
+    /// See [`Log::set_floor`].
+    floor: Offset,
     /// Whether the producer state may lack copied producers that the batches have.
     has_forgotten: bool,
     recent: RecentBatches,

@@ -493,6 +493,7 @@ impl Log {
             is_partial_copy: false,
             was_created: false,
             hold: None,
+            floor: Offset::MAX,
             has_forgotten: false,
             recent: RecentBatches::default(),
             unflushed_since_ms: options.now_ms,

@@ -92,13 +92,25 @@ impl Log {
             return Ok(Deleted { below_start, ..Deleted::default() });
         }
         let by_size = self.delete_first(
-            self.beyond_size(self.config.retention_bytes),
+            self.beyond_size(self.config.retention_bytes).min(self.below_floor()),
             RemovalReason::RetentionSize,
             now_ms,
         )?;
-        let expired = self.expired(self.config.retention_ms, now_ms)?;
+        let expired = self.expired(self.config.retention_ms, now_ms)?.min(self.below_floor());
         let by_time = self.delete_first(expired, RemovalReason::RetentionTime, now_ms)?;
         Ok(Deleted { below_start, by_size, by_time })
+    }
+
+    /// Makes [`Log::apply_retention`] and compaction keep the records from `floor` on, for a reader that must see each of them.
+    /// [`Offset::MAX`] keeps none. The floor is not saved.
+    pub fn set_floor(&mut self, floor: Offset) {
+        self.floor = floor;
+    }
+
+    /// Returns how many segments end at or before the floor.
+    fn below_floor(&self) -> usize {
+        let ends = self.segments[1..].iter().map(|next| next.base).chain([self.log_end()]);
+        ends.take_while(|end| *end <= self.floor).count()
     }
 
     /// Deletes the segments that are below both `offset` and the log start offset, and the files that no segment needs.

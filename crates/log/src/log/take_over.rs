@@ -66,6 +66,7 @@ impl Log {
         self.unconfirmed = before.unconfirmed;
         self.is_partial_copy = before.is_partial_copy;
         self.hold = before.hold;
+        self.floor = before.floor;
         self.inventory.is_kept = before.inventory.is_kept;
         self.is_state_incomplete = before.is_state_incomplete;
         self.has_forgotten |= before.has_forgotten;

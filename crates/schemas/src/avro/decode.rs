@@ -7,7 +7,7 @@ use super::logical::{Decimal, Time};
 use super::{Schema, Type};
 use crate::limits::{JsonWriter, deeper};
 
-const TRUNCATED: &str = "the data ends in the middle of a value";
+pub(super) const TRUNCATED: &str = "the data ends in the middle of a value";
 
 impl Schema {
     pub(crate) fn decode(&self, payload: &[u8], is_standard: bool) -> Result<String, String> {
@@ -23,6 +23,22 @@ impl Schema {
             left => Err(format!("the value ends {left} bytes before the data does")),
         }
     }
+
+    /// Consumes one value of the type `ty`.
+    pub(super) fn decode_part(&self, ty: usize, rest: &mut &[u8]) -> Result<String, String> {
+        let mut reader =
+            Reader { schema: self, rest, out: JsonWriter::for_payload(rest), is_standard: false };
+        reader.value(ty, 0)?;
+        *rest = &rest[rest.len() - reader.rest.len()..];
+        reader.out.finish()
+    }
+}
+
+#[inline]
+pub(super) fn long(rest: &mut &[u8]) -> Result<i64, &'static str> {
+    let zigzag = prost::encoding::decode_varint(rest)
+        .map_err(|_| "a number is incomplete or has more than 64 bits")?;
+    Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
 }
 
 struct Reader<'a> {
@@ -135,9 +151,7 @@ impl<'a> Reader<'a> {
     }
 
     fn long(&mut self) -> Result<i64, String> {
-        let zigzag = prost::encoding::decode_varint(&mut self.rest);
-        let zigzag = zigzag.map_err(|_| "a number is incomplete or has more than 64 bits")?;
-        Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
+        Ok(long(&mut self.rest)?)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], String> {

@@ -37,9 +37,9 @@ pub(super) fn leading_attributes(ty: &Type, logical_type: &str) -> &'static [&'s
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Decimal {
-    precision: usize,
-    scale: usize,
+pub(crate) struct Decimal {
+    pub(super) precision: usize,
+    pub(super) scale: usize,
 }
 
 impl Decimal {

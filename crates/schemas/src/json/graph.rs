@@ -33,8 +33,8 @@ pub(super) const NUMBER: Types = INTEGER | FRACTION;
 pub(super) const STRING: Types = 4;
 pub(super) const ARRAY: Types = 8;
 pub(super) const OBJECT: Types = 16;
-const BOOLEAN: Types = 32;
-const NULL: Types = 64;
+pub(super) const BOOLEAN: Types = 32;
+pub(super) const NULL: Types = 64;
 pub(super) const ALL_TYPES: Types = 127;
 const TYPE_NAMES: [(&str, Types); 7] = [
     ("number", NUMBER),
@@ -86,6 +86,8 @@ pub(super) struct Node {
     pub(super) pattern: Option<String>,
     pub(super) has_unique_items: bool,
     pub(super) has_default: bool,
+    /// `format`, if it is `date` or `date-time`. It asserts nothing.
+    pub(super) time_format: Option<&'static str>,
     pub(super) required: BTreeSet<String>,
     pub(super) dependent_required: BTreeMap<String, BTreeSet<String>>,
     pub(super) dependent_schemas: BTreeMap<String, Id>,
@@ -271,6 +273,9 @@ impl<'a> Builder<'a> {
             return Ok(node);
         }
         self.values(keywords, &mut node)?;
+        node.time_format = ["date", "date-time"]
+            .into_iter()
+            .find(|name| keywords.get("format").is_some_and(|it| it == name));
         keywords.assertions(&mut node)?;
         self.subschemas(source, keywords, &mut node)?;
         self.named_subschemas(source, keywords, &mut node)?;

@@ -35,6 +35,15 @@ pub(super) fn to_json(
     printer.out.finish()
 }
 
+/// Converts a message that is a field of another.
+pub(super) fn part_to_json(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<String, String> {
+    let mut printer =
+        Printer { out: JsonWriter::for_payload(bytes), budget: Budget::new(MAX_STEPS), is_standard: false };
+    let message = printer.read(descriptor, bytes, 0)?;
+    printer.message(&message, 0)?;
+    printer.out.finish()
+}
+
 struct Printer {
     out: JsonWriter,
     budget: Budget,

@@ -142,9 +142,15 @@ impl MessageType {
     }
 
     pub(super) fn field(&self, number: u32) -> Option<&FieldType> {
+        self.field_index(number).map(|index| &self.fields[index])
+    }
+
+    #[inline]
+    pub(super) fn field_index(&self, number: u32) -> Option<usize> {
         // Most messages number their fields from 1 without gaps.
-        let guess = self.fields.get((number as usize).wrapping_sub(1)).filter(|field| field.number == number);
-        guess.or_else(|| self.fields.get(self.fields.binary_search_by_key(&number, |it| it.number).ok()?))
+        let guess = Some((number as usize).wrapping_sub(1))
+            .filter(|index| self.fields.get(*index).is_some_and(|it| it.number == number));
+        guess.or_else(|| self.fields.binary_search_by_key(&number, |it| it.number).ok())
     }
 }
 

@@ -164,6 +164,9 @@ pub(super) fn print_hint(urls: Option<&str>) {
         outln!("Or over HTTP:");
         outln!("  curl {url}/topics/greetings/records -d hello");
         outln!("  curl {url}/topics/greetings/records\n");
+        if cfg!(feature = "iceberg") {
+            outln!("A topic with ottla.iceberg.mode=auto is a table of the Iceberg catalog {url}/iceberg\n");
+        }
     }
 }
 

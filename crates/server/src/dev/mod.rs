@@ -14,6 +14,7 @@ mod ready;
 mod secure;
 mod single_node;
 mod supervisor;
+mod tables;
 mod tiered;
 
 use std::ffi::OsString;
@@ -115,6 +116,7 @@ impl DevOptions<'_> {
     fn settings(&self, dir: &Path) -> Vec<(String, String)> {
         [
             tiered::settings(dir, self.arguments),
+            tables::settings(dir),
             http_ports::settings(self.arguments),
             self.arguments.overrides.clone(),
         ]
@@ -278,7 +280,7 @@ fn existing(dir: &Path) -> Result<Option<Layout>, String> {
     for entry in entries {
         let path = entry.map_err(|error| format!("cannot read {}: {error}", dir.display()))?.path();
         if path.file_name().is_some_and(|name| {
-            [".lock", "lost+found", secure::DIR, tiered::DIR].iter().any(|own| name == *own)
+            [".lock", "lost+found", secure::DIR, tables::DIR, tiered::DIR].iter().any(|own| name == *own)
         }) {
             continue;
         }

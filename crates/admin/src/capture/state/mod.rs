@@ -177,7 +177,7 @@ impl State {
             hiding: Hiding::default(),
             hidden: None,
             denied_groups: BTreeSet::new(),
-            tracker: Tracker::new(options.next_producer_id),
+            tracker: Tracker::new(options.next_producer_id).listing_undecided(options.lists_undecided),
             unready: BTreeSet::new(),
             generation: 0,
             next_token: 0,

@@ -20,6 +20,7 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsResponse,
 };
 use ottla_status::report::AcceptedLoss;
+use ottla_status::table::TableCommand;
 use tracing::warn;
 
 use super::super::own_controller::Decider;
@@ -200,15 +201,20 @@ fn validate(call: &Call<'_>, wanted: &[ResourceChange], validate_only: bool) -> 
     }
     if let [ResourceChange { kind, name, values: Values::Change(changes) }] = wanted
         && let [(key, _, Some(value))] = &changes[..]
-        && key == AcceptedLoss::KEY
+        && [AcceptedLoss::KEY, TableCommand::KEY].contains(&key.as_str())
         && *kind == Resource::Broker.wire()
     {
-        let loss = serde_json::from_str(value).map_err(|error| error.to_string());
-        let accepted = loss.and_then(|loss| match *name == node_id.to_string() {
+        let text = |error: serde_json::Error| error.to_string();
+        let accepted = match *name == node_id.to_string() {
             false => Err(format!("{key} must be sent to broker {name}")),
             true if validate_only => Ok(()),
-            true => crate::repair::accept_loss(&services.replicas, &loss, &call.context.principal_text()),
-        });
+            true if key == TableCommand::KEY => {
+                serde_json::from_str(value).map_err(text).and_then(|command| services.tables.command(command))
+            }
+            true => serde_json::from_str(value).map_err(text).and_then(|loss| {
+                crate::repair::accept_loss(&services.replicas, &loss, &call.context.principal_text())
+            }),
+        };
         return vec![Some(accepted.map_err(invalid))];
     }
     let image = services.metadata.image();

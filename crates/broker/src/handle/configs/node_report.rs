@@ -8,6 +8,7 @@ use ottla_protocol::messages::describe_configs_response::DescribeConfigsResource
 use ottla_security::authorizer::{Operation, Resource};
 use ottla_status::report::{HistoryReport, NodeConnections, NodeReport, Report, TierReport, TopicsReport};
 use ottla_status::scram::ScramUser;
+use ottla_status::table::TablesReport;
 use ottla_status::usage::UsageReport;
 
 use crate::request::Call;
@@ -24,11 +25,20 @@ pub(super) enum Part {
     Tier,
     Scram,
     Usage,
+    Tables,
 }
 
 impl Part {
-    const ALL: [Part; 7] =
-        [Part::Usage, Part::Status, Part::History, Part::Connections, Part::Topics, Part::Tier, Part::Scram];
+    const ALL: [Part; 8] = [
+        Part::Tables,
+        Part::Usage,
+        Part::Status,
+        Part::History,
+        Part::Connections,
+        Part::Topics,
+        Part::Tier,
+        Part::Scram,
+    ];
 
     fn key(self) -> &'static str {
         match self {
@@ -37,6 +47,7 @@ impl Part {
             Part::Connections => NodeConnections::KEY,
             Part::Topics => TopicsReport::KEY,
             Part::Usage => UsageReport::KEY,
+            Part::Tables => TablesReport::KEY,
             Part::Tier => <Option<TierReport>>::KEY,
             Part::Scram => <Option<Vec<ScramUser>>>::KEY,
         }
@@ -70,6 +81,7 @@ pub(super) fn config_entries(call: &Call<'_>, part: Part) -> Vec<DescribeConfigs
         Part::Topics => report_entries(&services.topics_report(is_visible)),
         Part::Usage => report_entries(&services.usage_report(is_visible)),
         Part::Tier => report_entries(&services.tier.as_ref().map(|tier| tier.status_report(is_visible))),
+        Part::Tables => report_entries(&services.tables.report(is_visible)),
         Part::Scram => {
             let entries = report_entries(&crate::handle::scram_users::export(call)).into_iter();
             entries.map(|entry| DescribeConfigsResourceResult { is_sensitive: true, ..entry }).collect()

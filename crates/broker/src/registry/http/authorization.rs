@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use ottla_audit::{Caller, Service};
-use ottla_protocol::ApiKey;
+
 use ottla_registry::{Authorizer, Operation, Request, Response};
 use ottla_security::Principal;
-use ottla_security::authorizer::opa::RequestInfo;
+
 use ottla_security::authorizer::{Access, Operation as Acl, Resource};
 use parking_lot::Mutex;
 
@@ -17,10 +17,8 @@ use super::Registry;
 use super::exchange::unavailable;
 use crate::http_port::Client;
 use crate::registry::store::auditing;
-use crate::security::opa::{Opa, Undecided};
+use crate::security::opa::{OpaRequest, Undecided};
 
-/// The API that the authorizer's log and OPA's input show. Both need one of Kafka's.
-const API: ApiKey = ApiKey::Metadata;
 /// The most denials that one execution keeps for OPA. A listing that needs more decisions fails.
 const MAX_DENIALS: usize = 100_000;
 /// The most executions of one request with OPA.
@@ -120,21 +118,11 @@ async fn execute_as(
     request: Request,
 ) -> Response {
     let store = &registry.store;
-    let Some(authorization) = &client.shared.node.authorization else {
+    let Some(access) = client.access(principal) else {
         return store.execute(request, registry.unrestricted.clone(), writer).await;
     };
-    let (authorizer, acls) = (authorization.authorizer.clone(), authorization.acls());
-    let access = Access {
-        authorizer,
-        acls,
-        principal,
-        host: client.host.clone(),
-        api: API,
-        client_id: String::new(),
-        keeps_http_state: false,
-    };
-    if let Some(opa) = authorization.opa.as_ref().filter(|_| !access.is_super()) {
-        let executed = Box::pin(execute_with_opa((registry, client), opa, &access, writer, request)).await;
+    if let Some(decisions) = client.opa(&access, "schema-registry") {
+        let executed = Box::pin(execute_with_opa(registry, decisions, writer, request)).await;
         return executed.unwrap_or_else(|why| {
             unavailable(&format!("Open Policy Agent could not authorize the request: {why}"))
         });
@@ -148,20 +136,11 @@ async fn execute_as(
 /// The registry's checks cannot wait for OPA, so a decision that is not cached counts as a denial. The denied checks are
 /// then sent to OPA, and the request runs again if it allows one of them.
 async fn execute_with_opa(
-    (registry, client): (&Registry, &Client),
-    opa: &Arc<Opa>,
-    access: &Access,
+    registry: &Registry,
+    decisions: OpaRequest,
     writer: Option<Caller>,
     request: Request,
 ) -> Result<Response, Undecided> {
-    let mut info = RequestInfo::new(access.principal.clone(), API, 0);
-    info.host = client.host.to_string();
-    info.connection_id = client.address.to_string();
-    info.client_id = "schema-registry".to_owned();
-    if let Some(listener) = &client.shared.settings.listener {
-        (info.listener_name, info.security_protocol) = (listener.name.clone(), listener.protocol.name());
-    }
-    let decisions = opa.begin(info, access);
     for _ in 0..MAX_ROUNDS {
         // Outside its attempt, the clone denies what is not decided.
         let access = decisions.settle(0, Access::clone).await?;

@@ -54,6 +54,7 @@ use fallback;
 mod client_metrics;
 mod group;
 mod groups;
+mod iceberg;
 mod log;
 mod network;
 mod newer;
@@ -72,7 +73,7 @@ pub use newer::is_since_4_4;
 pub use update_limits::UPDATE_LIMITS;
 
 /// The families of node keys with their titles, in documentation order.
-pub const NODE_FAMILIES: [(&str, &[Key]); 11] = [
+pub const NODE_FAMILIES: [(&str, &[Key]); 12] = [
     ("Process roles, node identity and startup", roles::ROLES),
     ("KRaft controller quorum and metadata log", quorum::QUORUM),
     ("Listeners, sockets, and connection and request limits", network::NETWORK),
@@ -84,6 +85,7 @@ pub const NODE_FAMILIES: [(&str, &[Key]); 11] = [
     ("Quotas, metrics and telemetry", quota::QUOTA),
     ("Security: SASL, TLS and authorization", security::SECURITY),
     ("Tiered storage", remote::REMOTE),
+    ("Iceberg tables", iceberg::ICEBERG),
 ];
 
 const NODE_KEYS: usize = {
@@ -362,7 +364,7 @@ mod tests {
                 assert_eq!(node_key(key.name).map(|found| found.doc), Some(key.doc));
             }
         }
-        assert_eq!(node_keys().len(), 447);
+        assert_eq!(node_keys().len(), 457);
         assert!(node_key("nothing").is_none());
     }
 

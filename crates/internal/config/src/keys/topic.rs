@@ -62,7 +62,13 @@ keys! {
         "Records newer than this many ms are not compacted.";
     Int "min.insync.replicas" = "1", AtLeast(1.0), Medium, ClusterWide, Served,
         "Minimum ISR size for a produce request with acks=all to succeed.";
-    String internal "ottla.import" = null, Any, Medium, ClusterWide, Served,
+        Long internal "ottla.iceberg.commit.interval.ms" = null, Between(100.0, 86400000.0), Medium, ClusterWide, Served,
+        "Time in ms between the commits of this topic's Iceberg table. The default is the broker's ottla.iceberg.default.commit.interval.ms.";
+    String internal "ottla.iceberg.mode" = "none", OneOf(&["none", "auto", "append", "upsert", "debezium"]), Medium, ClusterWide, Served,
+        "Whether this topic is written to an Iceberg table. With auto, a compacted topic or one of Debezium's has one row for each key.";
+    String internal "ottla.iceberg.partition.by" = null, NonEmpty, Medium, ClusterWide, Served,
+        "Partitioning of this topic's Iceberg table, such as day(_kafka_timestamp), region, bucket(16, id), or none.";
+String internal "ottla.import" = null, Any, Medium, ClusterWide, Served,
         "State of the restore or mirror that writes this topic, which is read-only while it is set. Ottla maintains it.";
     String internal "ottla.mirror.exclude" = null, Any, Medium, ClusterWide, Served,
         "On a mirror's own topic: pattern of the source topics that are not copied.";

@@ -94,7 +94,7 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
                         .next(next),
                 );
             }
-        } else if super::plugins::is_key(name) {
+        } else if super::plugins::is_key(name) || name.starts_with(crate::topic::table::STORAGE_PREFIX) {
             continue;
         } else if !tiered::is_manager_key(settings, name) && !is_provider_key(settings, name) {
             out.push(unknown(settings, name));

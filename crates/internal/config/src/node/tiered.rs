@@ -130,7 +130,7 @@ pub(super) fn is_manager_key(settings: &Settings, name: &str) -> bool {
 /// Returns whether a setting is a store URL with user information, a query or a fragment. A secret key may contain
 /// `/`, so an `@` counts in any position, except in a local path.
 pub(crate) fn is_url_with_credentials(key: &str, value: &str) -> bool {
-    key == URL
+    [URL, crate::topic::table::WAREHOUSE].contains(&key)
         && (value.contains(['?', '#']) || (value.contains('@') && !java_trim(value).starts_with("file:///")))
 }
 

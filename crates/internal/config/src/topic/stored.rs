@@ -13,6 +13,7 @@ use crate::value::Value;
 /// Whether a topic key governs deletion or compaction. Keys of later versions are judged by the same words.
 fn governs_deletion(name: &str) -> bool {
     name.starts_with("remote.")
+        || name == super::table::MODE
         || ["cleanup", "retention", "compaction"].iter().any(|word| name.contains(word))
 }
 

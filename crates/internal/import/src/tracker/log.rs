@@ -120,6 +120,18 @@ impl Log {
         }
     }
 
+    /// Returns the producer and the first offset of each transaction that is open at `offset`, which is in the last survey.
+    pub(super) fn open_at(&self, offset: Offset) -> impl Iterator<Item = (ProducerId, Offset)> {
+        let ended = self
+            .markers
+            .iter()
+            .filter(move |it| it.offset >= offset)
+            .filter_map(|it| Some((it.producer_id, it.records?.0)));
+        ended
+            .chain(self.open.iter().map(|(id, (first, _))| (*id, *first)))
+            .filter(move |(_, first)| *first < offset)
+    }
+
     /// Returns a producer that has transactional batches in the range.
     pub(super) fn producer_between(&self, from: Offset, to: Offset) -> Option<ProducerId> {
         let ended = self.markers.iter().map(|marker| {

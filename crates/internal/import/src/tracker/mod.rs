@@ -99,6 +99,7 @@ pub struct Tracker {
     entries: usize,
     next_producer_id: ProducerId,
     obstacle: Option<Obstacle>,
+    lists_undecided: bool,
     decompressor: Decompressor,
 }
 
@@ -116,6 +117,13 @@ impl Tracker {
     /// Creates a tracker without partitions. Its points have at least this `next_producer_id`.
     pub fn new(next_producer_id: ProducerId) -> Tracker {
         Tracker { next_producer_id, ..Tracker::default() }
+    }
+
+    /// Makes the points have their [undecided transactions](PartitionPoint::undecided). Each partition must then be tracked from an
+    /// offset at which no transaction was open.
+    #[must_use]
+    pub fn listing_undecided(self, lists_undecided: bool) -> Tracker {
+        Tracker { lists_undecided, ..self }
     }
 
     /// Expects the partition's batches from `offset` on, and forgets its earlier ones.
@@ -333,6 +341,12 @@ impl Tracker {
             self.logs.get_mut(id).into_iter().for_each(|log| log.drop_before(ends.first));
         }
         let mut cut = cut?;
+        for (id, cut) in cut.iter_mut().filter(|_| self.lists_undecided) {
+            cut.undecided = self.logs[id]
+                .open_at(cut.end_offset)
+                .filter(|(producer, _)| !cut.commits.contains(producer))
+                .collect();
+        }
         for (name, (id, ends)) in survey.topics {
             let topic: Arc<str> = name.as_str().into();
             let indexes = 0..ends.len() as i32;

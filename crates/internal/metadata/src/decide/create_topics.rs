@@ -109,7 +109,7 @@ impl View<'_> {
         check_topic_name(name)
             .map_err(|error| ApiError::new(ErrorCode::InvalidTopicException, error.to_string()))?;
         // The nodes create these topics later, which a colliding name would prevent.
-        let reserved = [ottla_base::AUDIT_TOPIC, ottla_base::HTTP_TOPIC];
+        let reserved = [ottla_base::AUDIT_TOPIC, ottla_base::HTTP_TOPIC, ottla_base::TABLES_TOPIC];
         if let Some(own) = reserved.iter().find(|own| name != **own && name.replace('.', "_") == **own) {
             let why = format!("Topic '{name}' collides with the internal topic {own}");
             return Err(ApiError::new(ErrorCode::InvalidTopicException, why));

@@ -23,6 +23,7 @@ mod rebalance;
 mod schema;
 mod state;
 mod status;
+mod table;
 pub mod tier;
 mod top;
 mod topic;
@@ -67,6 +68,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "restore" => |args| run("restore", args, backup::restore),
         "schema" => |args| run("schema", args, schema::run),
         "status" => |args| run("status", args, status::status),
+        "table" => |args| run("table", args, table::run),
         "tier" => |args| run("tier", args, tier::run),
         "topic" => |args| run("topic", args, topic::run),
         "zookeeper-server-start" | "zookeeper-server-stop" => no_zookeeper,

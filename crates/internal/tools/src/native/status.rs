@@ -252,7 +252,7 @@ fn span(ms: u64) -> String {
     }
 }
 
-fn ago(at_ms: i64, now_ms: i64) -> String {
+pub(super) fn ago(at_ms: i64, now_ms: i64) -> String {
     match (at_ms, (now_ms - at_ms).max(0)) {
         (..=0, _) => "unknown".to_owned(),
         (_, ..=1_999) => "now".to_owned(),

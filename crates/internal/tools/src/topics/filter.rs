@@ -4,12 +4,13 @@ use ottla_cli::runtime::ToolException;
 use ottla_pattern::JavaPattern;
 
 /// Kafka's internal topics.
-const INTERNAL: [&str; 5] = [
+const INTERNAL: [&str; 6] = [
     "__consumer_offsets",
     "__share_group_state",
     "__transaction_state",
     ottla_base::AUDIT_TOPIC,
     ottla_base::HTTP_TOPIC,
+    ottla_base::TABLES_TOPIC,
 ];
 
 /// A pattern, or several separated by commas; a topic must match one as a whole.

@@ -126,7 +126,7 @@ impl Log {
             true => self.high_watermark,
             false => self.last_stable_offset(),
         };
-        let decided = decided.min(self.cleanable_end(dirty, now_ms)?);
+        let decided = decided.min(self.cleanable_end(dirty, now_ms)?).min(self.floor);
         let end = self.segment_at(decided.min(self.unconfirmed)).min(self.segments.len() - 1).max(dirty);
         if rules.min_lag_ms <= 0 {
             return Ok(end);

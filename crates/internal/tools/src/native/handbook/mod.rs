@@ -24,7 +24,7 @@ use crate::consumer_groups::server;
 use page::Page;
 
 /// The native commands. `dev` is implemented in the server crate.
-pub(crate) const OWN: [&str; 26] = [
+pub(crate) const OWN: [&str; 27] = [
     "apply",
     "audit",
     "backup",
@@ -48,6 +48,7 @@ pub(crate) const OWN: [&str; 26] = [
     "restore",
     "schema",
     "status",
+    "table",
     "tier",
     "top",
     "topic",
