@@ -374,3 +374,19 @@ groups:
         annotations:
           summary: "The mirror {{ $labels.mirror }} no longer follows {{ $value }} topics."
           runbook_url: docs/guides/troubleshooting.md#a-mirror-no-longer-follows-a-topic
+      - alert: OttlaTableFailing
+        expr: max by (namespace, job, topic) (ottla_table_failing) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The Iceberg table {{ $labels.topic }} fails."
+          runbook_url: docs/guides/troubleshooting.md#an-iceberg-table-fails
+      - alert: OttlaTableGap
+        expr: max by (namespace, job, topic) (ottla_table_recent_gap) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Records were deleted before the Iceberg table {{ $labels.topic }} had them."
+          runbook_url: docs/guides/troubleshooting.md#an-iceberg-table-has-a-gap

@@ -11,6 +11,8 @@ use crate::{Error, Schema, avro, json, protobuf};
 /// The most members of all structs of a shape, and its depth. The types beyond them are JSON text.
 const MAX_MEMBERS: usize = 2_000;
 const MAX_NESTING: usize = 12;
+/// Likewise for their names, which a type that is used often repeats.
+const MAX_NAME_BYTES: usize = 512 << 10;
 /// A row may take this much memory, and [`BYTES_PER_BYTE`] more for each byte of its record, up to [`MAX_EXPANSION`] more.
 const BASE_BYTES: usize = 1 << 20;
 const BYTES_PER_BYTE: usize = 512;
@@ -214,11 +216,19 @@ impl Row {
 #[derive(Default)]
 pub(crate) struct Nesting {
     members: usize,
+    name_bytes: usize,
     /// The types that are being described.
     path: Vec<usize>,
 }
 
 impl Nesting {
+    /// Counts the names of a type's members. Returns `None` if they exceed the limit.
+    pub(crate) fn with_names<'a>(&mut self, names: impl Iterator<Item = &'a String>) -> Option<&mut Nesting> {
+        let bytes = names.take(MAX_MEMBERS + 1).fold(self.name_bytes, |bytes, name| bytes + 8 + name.len());
+        self.name_bytes = Some(bytes).filter(|bytes| *bytes <= MAX_NAME_BYTES)?;
+        Some(self)
+    }
+
     /// Describes the type `id` with `describe`, unless it contains itself, is empty or exceeds a limit.
     pub(crate) fn within<T>(
         &mut self,

@@ -57,6 +57,7 @@ const RULES: &[CrateRule] = &[
     rule("ottla-config", 1, Some(&["ottla-pattern"])),
     rule("ottla-security", 1, Some(&["ottla-kerberos", "ottla-pattern", "ottla-protocol"])),
     rule("ottla-replication", 1, Some(&[])),
+    rule("ottla-tables", 1, Some(&[])),
     rule("ottla-tiering", 1, Some(&["ottla-protocol"])),
     rule(
         "ottla-remote-storage",
@@ -179,6 +180,7 @@ const RULES: &[CrateRule] = &[
             "ottla-remote-storage",
             "ottla-schemas",
             "ottla-status",
+            "ottla-tables",
         ]),
     ),
     rule("ottla-broker", 5, None),

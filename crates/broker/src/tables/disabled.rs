@@ -14,7 +14,7 @@ use crate::start_error::StartError;
 const MISSING: &str =
     "this program was built without Iceberg tables; enable the Cargo feature `iceberg` of ottla-broker";
 
-pub(crate) struct Tables;
+pub(crate) struct Tables(Arc<ReplicaManager>);
 
 impl Tables {
     pub(crate) fn check(config: &NodeConfig) -> Result<(), StartError> {
@@ -25,7 +25,7 @@ impl Tables {
     }
 
     pub(crate) fn open(replicas: &Arc<ReplicaManager>) -> Result<Tables, StartError> {
-        Tables::check(replicas.static_config()).map(|()| Tables)
+        Tables::check(replicas.static_config()).map(|()| Tables(replicas.clone()))
     }
 
     pub(crate) async fn run(self: Arc<Self>, _: Arc<ControllerHost>) {
@@ -43,7 +43,15 @@ impl Tables {
     }
 
     pub(crate) fn notices(&self) -> Vec<String> {
-        Vec::new()
+        let has_tables = self.0.image().topics.by_name(ottla_base::TABLES_TOPIC).is_some();
+        has_tables
+            .then(|| {
+                format!(
+                    "this broker never deletes records of a topic with ottla.iceberg.mode, because {MISSING}"
+                )
+            })
+            .into_iter()
+            .collect()
     }
 
     pub(crate) fn report_metrics(&self, _: &mut MetricSink<'_>) {}

@@ -8,7 +8,14 @@ use crate::lifecycle::clock::wall_ms;
 
 type Reading = fn(&TableStatus, i64) -> Option<f64>;
 
-const FAMILIES: [(Family, Reading); 7] = [
+const FAMILIES: [(Family, Reading); 8] = [
+    (
+        gauge(
+            "ottla_table_recent_gap",
+            "1 for a day after records were deleted before an Iceberg table had them.",
+        ),
+        |table, now_ms| Some(bool_gauge(table.recent_gap(now_ms).is_some())),
+    ),
     (
         gauge("ottla_table_lag_seconds", "Time since an Iceberg table last had all of its topic's records."),
         |table, now_ms| table.lag_ms(now_ms).map(|ms| ms as f64 / 1e3),

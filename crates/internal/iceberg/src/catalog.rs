@@ -3,11 +3,11 @@
 //! The caller authenticates the client, and authorizes READ on the topics that a [`Request`] names. No response has a credential for
 //! the warehouse.
 
+use ottla_tables::{Stored, TableState};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::agent::{Agent, NAMESPACES};
-use crate::commit::{Stored, TableState};
 
 const ENDPOINTS: [&str; 6] = [
     "GET /v1/{prefix}/namespaces",
@@ -105,7 +105,12 @@ impl Request {
             ["v1", "namespaces"] => Route::Namespaces { is_top: !has_parent() },
             ["v1", "namespaces", name] => Route::Namespace(namespace(name)?),
             ["v1", "namespaces", name, "tables"] => Route::Tables(namespace(name)?),
-            ["v1", "namespaces", name, "tables", table] => Route::Table(namespace(name)?, table.to_owned()),
+            // Java's client looks for a metadata table, such as `kafka.orders.files`, only after this kind of error.
+            ["v1", "namespaces", name, "tables", table] => {
+                let missing =
+                    |_| Response::of_kind(404, "NoSuchTableException", "there is no such namespace");
+                Route::Table(namespace(name).map_err(missing)?, table.to_owned())
+            }
             _ => {
                 return Err(Response::of_kind(
                     404,

@@ -3,7 +3,6 @@
 mod agent;
 pub mod catalog;
 mod columns;
-pub mod commit;
 mod error;
 mod format;
 mod table;

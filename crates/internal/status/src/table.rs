@@ -83,13 +83,14 @@ impl TableStatus {
         self.complete_ms.filter(|_| !self.is_stopped).map(|complete_ms| (now_ms - complete_ms).max(0))
     }
 
+    /// Returns its last gap, unless that is older than a day.
+    pub fn recent_gap(&self, now_ms: i64) -> Option<&str> {
+        self.last_gap.as_deref().filter(|_| self.last_gap_ms.is_some_and(|at| now_ms - at < GAP_WARNING_MS))
+    }
+
     /// Returns the warnings for the health of its broker.
     pub fn notices(&self, now_ms: i64) -> impl Iterator<Item = String> {
-        let gap = self
-            .last_gap
-            .as_deref()
-            .filter(|_| self.last_gap_ms.is_some_and(|at| now_ms - at < GAP_WARNING_MS));
-        let notices = [("fails", self.failure(now_ms)), ("has a gap", gap)].into_iter();
+        let notices = [("fails", self.failure(now_ms)), ("has a gap", self.recent_gap(now_ms))].into_iter();
         notices.filter_map(|(what, why)| {
             Some(format!("the Iceberg table {0} {what}: {1}; see ottla table describe {0}", self.topic, why?))
         })

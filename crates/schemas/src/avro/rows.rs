@@ -2,7 +2,7 @@
 
 use super::decode::TRUNCATED;
 use super::logical::Decimal;
-use super::{Schema, Type};
+use super::{Field, Schema, Type};
 use crate::rows::{Cell, MAX_PRECISION, Member, Nesting, Row, Shape};
 
 /// How the values of one type are read.
@@ -75,14 +75,7 @@ impl Schema {
             Type::Bytes(decimal) => return bytes(Length::Prefixed, *decimal),
             Type::Fixed { size, decimal, .. } => return bytes(Length::Fixed(*size), *decimal),
             Type::Enum { .. } => return (Shape::String, Plan::Enum(ty)),
-            Type::Record { fields, .. } => nesting.within(ty, fields.len(), |nesting| {
-                let member = |field: &super::Field| {
-                    let (shape, plan) = self.plan(field.ty, nesting);
-                    (Member { aliases: field.notes.aliases.clone(), ..Member::new(&field.name, shape) }, plan)
-                };
-                let (members, plans) = fields.iter().map(member).unzip();
-                (Shape::Struct(members), Plan::Record(plans))
-            }),
+            Type::Record { fields, .. } => self.plan_record(ty, fields, nesting),
             Type::Array(items) => nesting.within(ty, 1, |nesting| {
                 let (shape, plan) = self.plan(*items, nesting);
                 (Shape::List(shape.into()), Plan::Array(plan.into()))
@@ -94,6 +87,21 @@ impl Schema {
             Type::Union(branches) => self.plan_union(ty, branches, nesting),
         };
         nested.unwrap_or((Shape::String, Plan::Json(ty)))
+    }
+
+    fn plan_record(&self, ty: usize, fields: &[Field], nesting: &mut Nesting) -> Option<(Shape, Plan)> {
+        let names = fields.iter().flat_map(|field| [&field.name].into_iter().chain(aliases(field)));
+        nesting.with_names(names)?.within(ty, fields.len(), |nesting| {
+            let member = |field: &Field| {
+                let (shape, plan) = self.plan(field.ty, nesting);
+                (
+                    Member { aliases: aliases(field).cloned().collect(), ..Member::new(&field.name, shape) },
+                    plan,
+                )
+            };
+            let (members, plans) = fields.iter().map(member).unzip();
+            (Shape::Struct(members), Plan::Record(plans))
+        })
     }
 
     /// The members are named after their types, so that a new branch moves no other.
@@ -136,6 +144,11 @@ impl Schema {
             left => Err(format!("the value ends {left} bytes before the data does")),
         }
     }
+}
+
+fn aliases(field: &Field) -> impl Iterator<Item = &String> {
+    const MAX_ALIASES: usize = 16;
+    field.notes.aliases.iter().filter(|alias| alias.len() <= crate::limits::MAX_NAME_BYTES).take(MAX_ALIASES)
 }
 
 fn long(logical_name: &str) -> (Shape, Plan) {

@@ -120,23 +120,27 @@ impl Graph {
         };
         let is_open = !parts.iter().any(is_closed);
         let count: usize = parts.iter().map(|part| part.properties.len()).sum();
-        nesting.within(id, count + usize::from(is_open), |nesting| {
-            let mut named: Vec<(Id, &String)> =
-                parts.iter().flat_map(|part| &part.properties).map(|(name, id)| (*id, name)).collect();
-            // The IDs have the order of the text.
-            named.sort_unstable();
-            let (mut members, mut object) =
-                (Vec::new(), Object { properties: Vec::new(), indexes: HashMap::new(), is_open });
-            for (id, name) in named {
-                if *object.indexes.entry(name.clone()).or_insert(members.len()) == members.len() {
-                    let (shape, plan) = self.plan(id, nesting);
-                    members.push(Member::new(name, shape));
-                    object.properties.push((name.clone(), plan));
+        nesting.with_names(parts.iter().flat_map(|part| part.properties.keys()))?.within(
+            id,
+            count + usize::from(is_open),
+            |nesting| {
+                let mut named: Vec<(Id, &String)> =
+                    parts.iter().flat_map(|part| &part.properties).map(|(name, id)| (*id, name)).collect();
+                // The IDs have the order of the text.
+                named.sort_unstable();
+                let (mut members, mut object) =
+                    (Vec::new(), Object { properties: Vec::new(), indexes: HashMap::new(), is_open });
+                for (id, name) in named {
+                    if *object.indexes.entry(name.clone()).or_insert(members.len()) == members.len() {
+                        let (shape, plan) = self.plan(id, nesting);
+                        members.push(Member::new(name, shape));
+                        object.properties.push((name.clone(), plan));
+                    }
                 }
-            }
-            members.extend(is_open.then(|| Member::new(ADDITIONAL, Shape::String)));
-            (Shape::Struct(members), Plan::Object(object.into()))
-        })
+                members.extend(is_open.then(|| Member::new(ADDITIONAL, Shape::String)));
+                (Shape::Struct(members), Plan::Object(object.into()))
+            },
+        )
     }
 }
 

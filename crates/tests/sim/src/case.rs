@@ -4,7 +4,7 @@ use std::fmt;
 
 use clap::ValueEnum as _;
 
-use crate::{cluster, plan, recovery, registry};
+use crate::{cluster, plan, recovery, registry, tables};
 
 /// The kind of simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -33,6 +33,8 @@ pub enum Kind {
     Registry,
     /// A backup and its restore, or a mirror and its failover.
     Recovery,
+    /// The commits of an Iceberg table.
+    Tables,
 }
 
 impl fmt::Display for Kind {
@@ -50,6 +52,7 @@ impl fmt::Display for Kind {
             Kind::Tiered => "tiered",
             Kind::Registry => "registry",
             Kind::Recovery => "recovery",
+            Kind::Tables => "tables",
         })
     }
 }
@@ -84,6 +87,11 @@ impl Reduction {
     }
 
     pub(crate) fn registry(&self, plan: &mut registry::plan::Plan) {
+        plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
+        plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
+    }
+
+    pub(crate) fn tables(&self, plan: &mut tables::Plan) {
         plan.faults.retain(|kind| !self.without.contains(&format!("{kind:?}")));
         plan.fault_phase_ms = plan.fault_phase_ms.min(self.until_ms.unwrap_or(i64::MAX));
     }
@@ -160,6 +168,11 @@ impl Case {
             Kind::Registry => {
                 let mut plan = registry::plan::Plan::of_seed(self.seed);
                 self.reduction.registry(&mut plan);
+                (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
+            }
+            Kind::Tables => {
+                let mut plan = tables::Plan::of_seed(self.seed);
+                self.reduction.tables(&mut plan);
                 (plan.faults.iter().map(|kind| format!("{kind:?}")).collect(), plan.fault_phase_ms)
             }
             Kind::Recovery => {

@@ -5,10 +5,10 @@
 //! The simulator runs on one thread with a virtual clock, and the seed is its only source of randomness. A
 //! seed that fails does so every time, on every machine.
 //!
-//! There are four simulations. The top-level modules simulate the metadata quorum alone. `cluster` simulates a
+//! There are five simulations. The top-level modules simulate the metadata quorum alone. `cluster` simulates a
 //! whole cluster on top of such a quorum, optionally with groups, transactions and other workloads. `registry` simulates the
 //! schema registry over a model of its partition. `recovery` simulates a backup or a mirror, from a model of its source to the
-//! released topics.
+//! released topics. `tables` simulates the commits of an Iceberg table.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -26,6 +26,7 @@
 //! | `cluster` | controllers, brokers, partitions and clients |
 //! | `registry` | the nodes of a schema registry, and its clients |
 //! | `recovery` | a source, the copier, and the destination's replicas |
+//! | `tables` | a topic, a table's writers, and their store |
 //! | `mutants` | injected bugs that the simulator must find |
 
 // Not published: `pub` here means "for the rest of the simulator".
@@ -48,6 +49,7 @@ mod random;
 mod recovery;
 mod registry;
 pub mod run;
+mod tables;
 mod trace;
 mod words;
 mod world;

@@ -60,6 +60,10 @@ const fn in_registry(name: &'static str, bug: &'static str, seeds: u64) -> Mutan
     Mutant { name, bug, seeds, kind: Kind::Registry }
 }
 
+const fn in_tables(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
+    Mutant { name, bug, seeds, kind: Kind::Tables }
+}
+
 const fn in_recovery(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
     Mutant { name, bug, seeds, kind: Kind::Recovery }
 }
@@ -530,6 +534,9 @@ pub const MUTANTS: &[Mutant] = &[
         "registry: a copy that was behind for longer than `delete.retention.ms` is kept",
         400,
     ),
+    in_tables("table-writer-unfenced", "tables: a writer commits after another has claimed the table", 100),
+    in_tables("table-sweeps-successor", "tables: a deposed writer deletes the files of its successor", 100),
+    in_tables("table-ignores-points", "tables: a commit may end inside a transaction", 100),
     in_recovery(
         "point-ignores-late-records",
         "import: a cut leaves out records of a transaction that it commits",

@@ -86,6 +86,11 @@ pub fn case(case: &Case, keep: usize) -> RunResult {
             forget_if_broken(&result, world);
             result
         }
+        Kind::Tables => {
+            let mut world = crate::tables::World::new(case.seed, keep, |plan| reduction.tables(plan));
+            let failure = catch_failure(|| world.live());
+            result(case, failure, world.now, &world.trace, world.acknowledged())
+        }
         Kind::Recovery => {
             let mut world = crate::recovery::World::new(case.seed, keep, |plan| reduction.recovery(plan));
             let failure = catch_failure(|| world.live());

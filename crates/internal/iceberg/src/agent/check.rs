@@ -3,17 +3,16 @@
 //! An index gets one entry for each row that the table must have, with a digest of its values. Every row of the table must then match
 //! an entry, and every entry a row. The table takes no new records meanwhile, so retention and compaction stay behind its cut.
 
-use std::time::Duration;
-
+use ottla_admin::registry::{Framed, Part};
 use ottla_client::OffsetSpec;
 use ottla_records::Record;
 use ottla_status::table::TableCheck;
+use ottla_tables::{Kind, PartitionCut, Progress, Step};
 
 use super::convert::{Converted, Converter, RAW_COLUMNS};
 use super::read::{Reader, Receiver, list_offsets};
 use super::session::Session;
 use crate::columns::{Batch, Columns, Layout, Shredder};
-use crate::commit::{Kind, PartitionCut, Progress, Step};
 use crate::error::Result;
 use crate::table::{Index, Latest, Table, identities};
 
@@ -24,7 +23,9 @@ const RAW: u64 = 2;
 /// The record cannot be converted now.
 const DEAD: u64 = 4;
 const DELETED: u64 = 8;
-const FLAGS: u64 = 15;
+/// The value names no schema, so its row has the columns of the version that was the latest when it was written.
+const UNFRAMED: u64 = 16;
+const FLAGS: u64 = 31;
 const BATCH_BYTES: usize = 4 << 20;
 const MAX_EXAMPLES: usize = 10;
 const MAX_SHREDDERS: usize = 256;
@@ -38,6 +39,8 @@ struct Checker<'a> {
     /// By the ID of the source. A source that needs other columns has none.
     shredders: foldhash::HashMap<u64, Option<Shredder>>,
     rows: Batch,
+    /// One for each of the rows.
+    flags: Vec<u64>,
     bytes: usize,
     index: Index,
     /// The first offset of each partition that the topic still has.
@@ -48,7 +51,19 @@ struct Checker<'a> {
 }
 
 pub(super) async fn run(session: &mut Session<'_>) -> Result<TableCheck> {
-    let Session { agent, control, store, committed, table, dead_letters, converter, .. } = session;
+    let Session { agent, control, store, committed, converter, .. } = session;
+    // The tables are loaded as a reader would find them, whatever the writer has in memory.
+    let mut table =
+        Table::load(store, committed.table.as_ref().ok_or("the table has no commit yet")?).await?;
+    let dead_letters = if let Some(stored) = &committed.dead_letters {
+        Some(Table::load(store, stored).await?)
+    } else {
+        None
+    };
+    if committed.kind != Kind::Append {
+        let _slot = agent.slots.acquire().await;
+        table.begin_keys(store, &agent.host.scratch_dir()).await?;
+    }
     let (cluster, name, topic) =
         (agent.cluster().await?, &control.name, control.topic().ok_or("the table is stopped")?);
     let starts = list_offsets(cluster, name, 0..committed.cut.len(), OffsetSpec::Earliest).await?;
@@ -61,6 +76,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<TableCheck> {
         layout: &table.layout,
         shredders: foldhash::HashMap::default(),
         rows: Batch::new(&table.layout),
+        flags: Vec::new(),
         bytes: 0,
         index: Index::new(&agent.host.scratch_dir(), committed.table.as_ref().map_or(0, |it| it.rows))?,
         missing: 0,
@@ -70,9 +86,15 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<TableCheck> {
     };
     while progress.cut().is_none() {
         let (_slot, topic) = (agent.slots.acquire().await, control.topic().ok_or("the table is stopped")?);
-        let pass = Reader { cluster, name, topic: &topic, progress: &mut progress }
-            .pass(&mut checker, Duration::from_secs(10))
-            .await?;
+        let pass = Reader {
+            cluster,
+            name,
+            topic: &topic,
+            progress: &mut progress,
+            deadline: agent.round_deadline(),
+        }
+        .pass(&mut checker)
+        .await?;
         if pass.is_behind && !pass.has_more {
             return Err(pass.obstacle.unwrap_or_else(|| {
                 "an open transaction hides records of the table; try again when it has ended".into()
@@ -81,7 +103,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<TableCheck> {
     }
     checker.expect_rows()?;
     for (table, is_dead) in
-        [(&*table, false)].into_iter().chain(dead_letters.iter().map(|table| (table, true)))
+        [(&table, false)].into_iter().chain(dead_letters.iter().map(|table| (table, true)))
     {
         let identity = table.identity_layout()?;
         for (number, file) in table.data_files() {
@@ -146,10 +168,15 @@ impl Checker<'_> {
     fn expect_rows(&mut self) -> Result<()> {
         let rows = std::mem::replace(&mut self.rows, Batch::new(self.layout));
         self.bytes = 0;
+        let values = self
+            .digests(&rows)
+            .into_iter()
+            .zip(std::mem::take(&mut self.flags))
+            .map(|(digest, flags)| digest | flags);
         identities(&rows)
             .into_iter()
-            .zip(self.digests(&rows))
-            .try_for_each(|(identity, digest)| self.expect(identity, digest))
+            .zip(values)
+            .try_for_each(|(identity, value)| self.expect(identity, value))
     }
 
     fn compare(
@@ -186,12 +213,14 @@ impl Checker<'_> {
                 Some(entry) if entry.value & SEEN != 0 => Err("is in the table twice"),
                 Some(entry) => {
                     self.missing -= 1;
-                    // The registry had other schemas when the row was written.
-                    let is_comparable = (entry.value ^ digest) & (RAW | DEAD) == 0;
-                    if is_comparable && entry.value != digest {
-                        Err("has other values than in the topic")
+                    let is_equal = entry.value & !UNFRAMED == digest;
+                    // The registry may have had other schemas when the row was written.
+                    let is_excused = (entry.value ^ digest) & (RAW | DEAD) != 0
+                        || entry.value & (UNFRAMED | RAW) == UNFRAMED;
+                    if is_equal || is_excused {
+                        Ok(is_equal)
                     } else {
-                        Ok(is_comparable)
+                        Err("has other values than in the topic")
                     }
                 }
             };
@@ -233,6 +262,11 @@ impl Receiver for Checker<'_> {
         };
         let Some(bytes) = added else { return self.expect(identity, DEAD).map(Ok) };
         self.bytes += bytes;
+        self.flags.push(if Framed::of(record, Part::Value).is_none() && record.value.is_some() {
+            UNFRAMED
+        } else {
+            0
+        });
         if self.bytes > BATCH_BYTES { self.expect_rows().map(Ok) } else { Ok(Ok(())) }
     }
 

@@ -7,12 +7,12 @@ use ottla_admin::registry::{Framed, Part, RegistryClient, RegistryError, SchemaI
 use ottla_records::Record;
 use ottla_schemas::rows::{Cell, Member, Row, RowDecoder, Shape};
 use ottla_schemas::{Format, Schema};
+use ottla_tables::Kind;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use crate::columns::OWN_TAG;
-use crate::commit::Kind;
 use crate::error::{Error, Result};
 use crate::table::Source;
 
@@ -246,7 +246,7 @@ impl Converter {
             self.row.reset(record_bytes(record));
             let at = begin_row(&mut self.row, &DEAD, partition, record, has_headers)?;
             record.value.map_or(Ok(()), |value| self.row.set_bytes(at, value))?;
-            self.row.set_bytes(at + 1, why.as_bytes())
+            self.row.set_bytes(at + 1, &why.as_bytes()[..why.floor_char_boundary(1_024)])
         };
         // The headers may be what is too large.
         fill(true).or_else(|_| fill(false))
@@ -343,11 +343,13 @@ impl Converter {
     /// A schema of another topic's subject is not used. Its names would become columns that this topic's readers may not see.
     async fn load(&self, id: SchemaId) -> Result<(Known, usize), RegistryError> {
         let Some(registry) = &self.registry else { return Ok((Known::Foreign, 0)) };
-        let is_of_topic = |subject: &str| subject.ends_with("-value") || subject.ends_with("-key");
+        let own_prefix = self.subject_name.strip_suffix("value").unwrap_or_default();
         let subject = match id {
             SchemaId::Number(number) => {
+                // A subject is a record's name, which has no dash, or `value` or such a name after the topic's.
                 let is_usable = |subject: &String| {
-                    subject.rsplit(':').next() == Some(&self.subject_name) || !is_of_topic(subject)
+                    let name = subject.rsplit(':').next().unwrap_or_default();
+                    !name.strip_prefix(own_prefix).unwrap_or(name).contains('-')
                 };
                 registry.subjects_of(number).await?.into_iter().find(is_usable)
             }

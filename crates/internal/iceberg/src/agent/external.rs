@@ -1,7 +1,7 @@
 //! Keeps the tables of an external REST catalog up to date.
 //!
 //! The state topic has the commit, and the catalog follows it. Each update requires the snapshot that was just read, and never goes
-//! back, so a deposed writer changes nothing. An outage of the catalog delays only its own readers.
+//! back, so a deposed writer cannot undo a commit. An outage of the catalog delays only its own readers.
 
 use std::time::Duration;
 
@@ -60,6 +60,7 @@ struct Login {
 #[serde(default, rename_all = "kebab-case")]
 struct Remote {
     table_uuid: String,
+    location: String,
     last_sequence_number: i64,
     last_column_id: i32,
     current_schema_id: i32,
@@ -90,7 +91,7 @@ impl ExternalCatalog {
         })
     }
 
-    /// Returns `None` for status 404.
+    /// Returns `None` for status 204, and for 404 to a GET.
     async fn call(
         &self,
         login: &Login,
@@ -105,6 +106,7 @@ impl ExternalCatalog {
             .await?;
         let json = serde_json::from_str::<Value>(&text);
         match status {
+            204 => Ok(None),
             200..300 => Ok(Some(json?)),
             404 if method == "GET" => Ok(None),
             _ => {
@@ -161,8 +163,18 @@ impl ExternalCatalog {
             *self.login.lock() = Some(login.clone());
             let path = format!("/namespaces/{namespace}/tables/{name}");
             let loaded = self.call(&login, "GET", &path, None).await?;
-            let remote: Option<Remote> =
+            let mut remote: Option<Remote> =
                 loaded.map(|mut it| serde_json::from_value(it["metadata"].take())).transpose()?;
+            // The table that this one replaces is in a folder beside its own. Its files stay.
+            let parent = |location: &str| location.rsplit_once('/').map(|(parent, _)| parent.to_owned());
+            if remote
+                .take_if(|it| {
+                    it.table_uuid != metadata.table_uuid && parent(&it.location) == parent(&metadata.location)
+                })
+                .is_some()
+            {
+                self.call(&login, "DELETE", &format!("{path}?purgeRequested=false"), None).await?;
+            }
             if remote.is_none()
                 && self.call(&login, "GET", &format!("/namespaces/{namespace}"), None).await?.is_none()
             {

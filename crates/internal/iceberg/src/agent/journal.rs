@@ -12,12 +12,12 @@ use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::wire::Records;
 use ottla_records::{BatchBuilder, Compression, Decompressor, NewRecord};
+use ottla_tables::{Appended, Ledger, TableState, Tenure};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::read::{MAX_BATCH_BYTES, denial_hint, verified};
 use super::{Agent, View};
-use crate::commit::{Appended, Ledger, TableState, Tenure};
 use crate::error::{Error, Result};
 
 /// The number of partitions of the state topic that are used. It is part of the stored format.

@@ -24,11 +24,12 @@ use std::time::Duration;
 use ottla_base::uuid_text;
 use ottla_client::{Cluster, Properties};
 use ottla_status::table::{TableCommand, TablesReport};
+use ottla_tables::{PartitionCut, TableState};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 use uuid::Uuid;
 
@@ -36,7 +37,6 @@ pub use external::{CatalogSettings, ExternalCatalog};
 pub use host::{Boxed, Host, Settings, StateTopic, Topic, View};
 pub use journal::STATE_PARTITIONS;
 
-use crate::commit::{PartitionCut, TableState};
 use crate::error::Result;
 use crate::table::Store;
 use journal::{Journal, Journals};
@@ -178,6 +178,12 @@ impl Agent {
         view.topics.iter().map(floors).collect()
     }
 
+    /// Returns when a table that has just got its slot must stop reading. A backlog is committed in such steps, which are shorter if
+    /// other tables may be waiting.
+    fn round_deadline(&self) -> Instant {
+        Instant::now() + Duration::from_secs(if self.slots.available_permits() == 0 { 4 } else { 20 })
+    }
+
     fn journals(&self) -> Option<Arc<Journals>> {
         self.journals.lock().clone()
     }
@@ -265,7 +271,7 @@ impl Agent {
         TablesReport {
             tables: controls
                 .iter()
-                .filter(|it| visible(&it.name))
+                .filter(|it| it.has_status() && visible(&it.name))
                 .map(|it| it.status(self.settings.node_id))
                 .collect(),
             topics: self.table_names().into_iter().filter(|name| visible(name)).collect(),

@@ -10,13 +10,13 @@ use ottla_admin::capture::{Capture, CaptureEvent, CaptureOptions, Resume, TopicF
 use ottla_base::clock::now_ms;
 use ottla_base::uuid_text;
 use ottla_import::{PartitionId, PartitionPoint, Point, Position, SourceTopic};
+use ottla_tables::PartitionCut;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, interval, sleep, timeout};
 use uuid::Uuid;
 
 use super::Agent;
-use crate::commit::PartitionCut;
 use crate::error::{Error, Result};
 
 /// A topic is followed for this long after its table has needed a point.

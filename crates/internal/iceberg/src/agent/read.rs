@@ -1,16 +1,15 @@
 //! Fetches a topic's batches, as far as a [`Progress`] wants them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use ottla_client::reader::{Chunk, Fetch, FetchedBatch, Read, TransactionOutcome};
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_records::{Decompressor, Entry, Record};
+use ottla_tables::{Batch, Outcome, Progress, Step};
 use tokio::time::Instant;
 
 use super::Topic;
-use crate::commit::{Batch, Outcome, Progress, Step};
 use crate::error::{Error, Result};
 
 /// The limit of a decompressed batch. A larger one becomes a dead letter.
@@ -19,6 +18,8 @@ const FETCH_BYTES: i32 = 4 << 20;
 const PARTITION_BYTES: i32 = 1 << 20;
 /// The empty responses after which a partition is left for the next round. Tiered storage may need a few.
 const MAX_STALLS: u8 = 6;
+/// The records between two looks at the clock.
+const CLOCK_RECORDS: u32 = 32;
 
 /// Takes the records that are read. An outer error ends the writer. An inner one leaves the record for later.
 pub(super) trait Receiver {
@@ -67,6 +68,8 @@ pub(super) struct Reader<'a> {
     pub(super) name: &'a str,
     pub(super) topic: &'a Topic,
     pub(super) progress: &'a mut Progress,
+    /// A pass ends then, even in the middle of a batch, whose records may be costly.
+    pub(super) deadline: Instant,
 }
 
 pub(super) fn denial_hint(code: ErrorCode) -> String {
@@ -119,12 +122,8 @@ impl Reader<'_> {
         cursor.goal.is_some_and(|goal| self.position(cursor) >= goal)
     }
 
-    /// Reads all partitions in turns, for at most this long. One that fails does not stop the others.
-    pub(super) async fn pass(
-        &mut self,
-        receiver: &mut (impl Receiver + Send),
-        limit: Duration,
-    ) -> Result<Pass> {
+    /// Reads all partitions in turns. One that fails does not stop the others.
+    pub(super) async fn pass(&mut self, receiver: &mut (impl Receiver + Send)) -> Result<Pass> {
         let cursor = |partition| Cursor {
             partition,
             goal: self.progress.goal(partition),
@@ -134,12 +133,12 @@ impl Reader<'_> {
         };
         let mut queue: VecDeque<_> =
             (0..self.progress.partitions()).map(cursor).filter(|it| !self.is_done(it)).collect();
-        let (began, mut pass, mut decompressor) = (Instant::now(), Pass::default(), Decompressor::default());
+        let (mut pass, mut decompressor) = (Pass::default(), Decompressor::default());
         let topic = self.topic;
         let lane = |cursor: &Cursor| {
             (topic.leaders.get(cursor.partition).copied().unwrap_or(-1), cursor.is_unstable)
         };
-        while let Some(next) = queue.front().map(lane).filter(|_| began.elapsed() < limit) {
+        while let Some(next) = queue.front().map(lane).filter(|_| Instant::now() < self.deadline) {
             let (cursors, rest): (VecDeque<_>, _) =
                 queue.into_iter().partition(|cursor| lane(cursor) == next);
             let (mut chunks, mut served) = (self.fetch(next, &cursors).await, Vec::new());
@@ -248,8 +247,8 @@ impl Reader<'_> {
         };
         for batch in batches.iter().filter(|batch| batch.next > before) {
             match self.take_batch(cursor.partition, batch, receiver, decompressor).await? {
-                Ok(true) => {}
-                stopped => return Ok(stopped),
+                Ok(true) if Instant::now() < self.deadline => {}
+                ended => return Ok(ended),
             }
         }
         if self.position(cursor) >= chunk.end {
@@ -290,7 +289,7 @@ impl Reader<'_> {
         if step == Step::Stop {
             return Ok(Ok(false));
         } else if step != Step::Skip {
-            let mut next = position;
+            let (mut next, mut count) = (position, 0_u32);
             let (records, mut failure) = entry
                 .records(decompressor, MAX_BATCH_BYTES)
                 .map_or_else(|why| (None, Some(why)), |it| (Some(it), None));
@@ -300,6 +299,15 @@ impl Reader<'_> {
                 .map_while(|record| record.map_err(|why| failure = Some(why)).ok())
             {
                 if record.offset >= position {
+                    count += 1;
+                    if count.is_multiple_of(CLOCK_RECORDS) {
+                        // The task can be cancelled only while it yields.
+                        tokio::task::coop::consume_budget().await;
+                        if Instant::now() >= self.deadline {
+                            self.progress.advance(partition, record.offset, None);
+                            return Ok(Ok(true));
+                        }
+                    }
                     if let Err(why) = receiver.record(partition as i32, &record, step).await? {
                         self.progress.advance(partition, record.offset, None);
                         return Ok(Err(why));

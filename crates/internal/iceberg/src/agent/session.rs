@@ -8,6 +8,7 @@ use ottla_base::clock::now_ms;
 use ottla_base::uuid_text;
 use ottla_client::OffsetSpec;
 use ottla_config::topic::table::Mode;
+use ottla_tables::{Kind, PartitionCut, Progress, TableState, Tenure};
 use tokio::time::Instant;
 use tracing::info;
 use uuid::Uuid;
@@ -17,12 +18,9 @@ use super::read::{Reader, list_offsets};
 use super::sink::{Sink, add_gap, location, partitioning};
 use super::task::Control;
 use super::{Agent, NAMESPACES, Topic};
-use crate::commit::{Kind, PartitionCut, Progress, TableState, Tenure};
 use crate::error::{Error, Result};
 use crate::table::{Io, Store, Table};
 
-/// The longest that a round reads. A backlog is committed in such steps, and lets the other tables have their turn.
-const ROUND: Duration = Duration::from_secs(20);
 /// The most partitions whose offsets a snapshot's summary shows.
 const MAX_SUMMARY_OFFSETS: usize = 128;
 
@@ -38,7 +36,7 @@ pub(super) struct Session<'a> {
     /// The time of the last point.
     point_ms: i64,
     pub(super) table: Table,
-    pub(super) dead_letters: Option<Table>,
+    dead_letters: Option<Table>,
     pub(super) converter: Converter,
     /// For each of the two tables, the metadata file that the external catalog has, and the sequence number of its snapshot.
     published: [Option<(String, i64)>; 2],
@@ -203,11 +201,16 @@ impl<'a> Session<'a> {
             dead_letters: &mut self.dead_letters,
             converter: &mut self.converter,
         };
-        let mut reader =
-            Reader { cluster: agent.cluster().await?, name, topic, progress: &mut self.progress };
+        let mut reader = Reader {
+            cluster: agent.cluster().await?,
+            name,
+            topic,
+            progress: &mut self.progress,
+            deadline: agent.round_deadline(),
+        };
         let pass = match has_point && reader.progress.cut().is_some() {
             true => Default::default(),
-            false => reader.pass(&mut sink, ROUND).await?,
+            false => reader.pass(&mut sink).await?,
         };
         self.converter.end_round();
         for table in self.dead_letters.iter_mut().chain([&mut self.table]) {

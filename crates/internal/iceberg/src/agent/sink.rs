@@ -5,12 +5,12 @@ use std::path::Path;
 use ottla_base::clock::now_ms;
 use ottla_config::topic::table::{Mode, TableConfig, Term, Transform};
 use ottla_records::Record;
+use ottla_tables::{Gap, Kind, Step, TableState};
 use tracing::{error, info};
 
 use super::NAMESPACES;
 use super::convert::{Converted, Converter, DEAD, TIMESTAMP_COLUMN};
 use super::read::Receiver;
-use crate::commit::{Gap, Kind, Step, TableState};
 use crate::error::Result;
 use crate::table::{Io, Table};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_base::clock::now_ms;
 use ottla_status::table::{TableAction, TableCheck, TableStatus};
+use ottla_tables::{PartitionCut, TableState};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -14,7 +15,6 @@ use tracing::{info, warn};
 use super::journal::Journal;
 use super::session::Session;
 use super::{Agent, Topic, check};
-use crate::commit::{PartitionCut, TableState};
 use crate::error::{Error, Result};
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(250);
@@ -99,6 +99,11 @@ impl Control {
             _ => {}
         }
         live.problem = problem.map(|why| (why.0, known.map_or_else(now_ms, |(_, since_ms)| since_ms)));
+    }
+
+    /// Until the state topic has been read, the table would look like a new one.
+    pub(super) fn has_status(&self) -> bool {
+        self.journal.was_read() || self.live.lock().problem.is_some()
     }
 
     pub(super) fn status(&self, broker: i32) -> TableStatus {
@@ -202,16 +207,17 @@ async fn write(agent: &Agent, control: &Control, first: &Topic) -> Result<()> {
     let mut session = Session::open(agent, control, first).await?;
     while let Some(topic) = control.topic().filter(|topic| topic.id == first.id) {
         let (began, round) = (Instant::now(), session.round(&topic).await?);
-        let mut problem = round.obstacle;
+        let mut problem = round.obstacle.clone();
         let mut pause = Duration::from_millis(topic.commit_interval_ms as u64);
         if session.is_committed() {
             let tidied = session.tidy().await;
             problem = problem.or(tidied.err());
             let is_wanted = control.live.lock().check.as_ref().is_some_and(|check| !check.is_done);
             if is_wanted {
-                let result = check::run(&mut session)
-                    .await
-                    .unwrap_or_else(|why| TableCheck { error: Some(why.0), ..TableCheck::default() });
+                let result =
+                    if let Some(why) = round.obstacle { Err(why) } else { check::run(&mut session).await };
+                let result =
+                    result.unwrap_or_else(|why| TableCheck { error: Some(why.0), ..TableCheck::default() });
                 control.live.lock().check = Some(TableCheck { is_done: true, ..result });
             }
             if session.table.has_stale_keys() {

@@ -26,6 +26,7 @@ const RESERVED: [&str; 8] = [
     "_change_type",
 ];
 const MAX_FIELDS: i32 = 5_000;
+const MAX_NAME_BYTES: usize = 1 << 20;
 const SOURCES_PROPERTY: &str = "ottla.column-sources";
 
 /// For each field of a nested type, the index of its member and how that is bound in turn.
@@ -74,9 +75,12 @@ impl Columns {
     /// Binds the members of a record. After an error, the columns must not be used.
     pub(crate) fn bind(&mut self, members: &[Member]) -> Result<Binding, String> {
         let binding = self.sources.bind_struct(&mut self.fields, members);
-        match self.sources.last_id <= MAX_FIELDS {
+        let name_bytes: usize = self.sources.known.values().flatten().map(String::len).sum();
+        match self.sources.last_id <= MAX_FIELDS && name_bytes <= MAX_NAME_BYTES {
             true => Ok(binding),
-            false => Err(format!("its schema would give the table more than {MAX_FIELDS} columns")),
+            false => Err(format!(
+                "its schema would give the table more than {MAX_FIELDS} columns, or more than 1 MiB of names"
+            )),
         }
     }
 }

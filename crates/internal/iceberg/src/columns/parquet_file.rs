@@ -16,6 +16,7 @@ use parquet::file::reader::{ChunkReader, Length};
 use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::file::statistics::Statistics;
 use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::SchemaDescriptor;
 
 use super::batch::{Batch, Column, Values};
 use super::layout::{Layout, Leaf};
@@ -40,14 +41,22 @@ pub(crate) struct FileWriter {
 
 impl FileWriter {
     pub(crate) fn new(layout: Arc<Layout>) -> Result<FileWriter> {
-        let properties = WriterProperties::builder()
+        let mut properties = WriterProperties::builder()
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
             .set_dictionary_page_size_limit(DICTIONARY_BYTES)
             .set_statistics_enabled(EnabledStatistics::Chunk)
-            .set_offset_index_disabled(true)
-            .build();
+            .set_offset_index_disabled(true);
+        // A NaN is in no range, so DuckDB would skip a row group that has one for a condition that it meets.
+        for (column, leaf) in
+            SchemaDescriptor::new(layout.schema.clone()).columns().iter().zip(&layout.leaves)
+        {
+            if matches!(leaf.primitive, Primitive::Float | Primitive::Double) {
+                properties =
+                    properties.set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None);
+            }
+        }
         Ok(FileWriter {
-            writer: SerializedFileWriter::new(Vec::new(), layout.schema.clone(), properties.into())?,
+            writer: SerializedFileWriter::new(Vec::new(), layout.schema.clone(), properties.build().into())?,
             layout,
             rows: 0,
         })
@@ -146,7 +155,7 @@ fn write_values<T: DataType>(
     Ok(())
 }
 
-/// Combines the statistics of all row groups. Floating-point numbers have none, because a NaN is in no range.
+/// Combines the statistics of all row groups.
 fn metrics(footer: &ParquetMetaData, index: usize, leaf: &Leaf) -> Option<ColumnMetrics> {
     if matches!(
         leaf.primitive,

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use ottla_base::clock::now_ms;
 use ottla_config::topic::table::Term;
+use ottla_tables::{Stored, Tenure};
 use uuid::Uuid;
 
 pub(crate) use index::{Index, Latest};
@@ -27,7 +28,6 @@ pub(crate) use warehouse::Store;
 pub use warehouse::Warehouse;
 
 use crate::columns::{Columns, Layout};
-use crate::commit::{Stored, Tenure};
 use crate::error::Result;
 use crate::format::manifest::{Content, DataFile, Manifest};
 use crate::format::metadata::Metadata;
@@ -148,6 +148,7 @@ impl Table {
 
     fn insert(&mut self, number: Option<u32>, file: DataFile) -> u32 {
         let number = number.unwrap_or_else(|| self.take_number());
+        self.output.partitions.insert(file.partition.clone());
         self.files.insert(number, LiveFile { entry: file.into(), known_ms: now_ms(), is_full: false });
         number
     }

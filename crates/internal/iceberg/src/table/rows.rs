@@ -26,6 +26,8 @@ pub(super) const FILE_BYTES: usize = 32 << 20;
 const DELETES_PER_GROUP: usize = 1 << 15;
 pub(super) const DELETES_PER_FILE: usize = 1 << 21;
 const MAX_WRITERS: usize = 256;
+/// Each partition has at least one file, whose entry is kept in memory.
+const MAX_PARTITIONS: usize = 200_000;
 
 /// The members of the rows of one schema. The first ones are those of the record itself.
 #[derive(Debug)]
@@ -62,6 +64,8 @@ pub(super) struct Output {
     buffers: HashMap<Partition, (Batch, usize)>,
     bytes: usize,
     open: Option<OpenFile>,
+    /// The partitions that have files.
+    pub(super) partitions: foldhash::HashSet<Partition>,
     /// The partition of the last row.
     partition: Partition,
 }
@@ -77,7 +81,7 @@ impl Table {
     fn resolve(&self, term: &Term) -> Result<(usize, Primitive, String), String> {
         let index = self.columns.fields.iter().position(|field| field.name == term.column);
         let index = index.ok_or_else(|| {
-            format!("the table is not partitioned by {term}, because it has no such column yet")
+            format!("the table is not partitioned by {term}, because it has no such column")
         })?;
         let ty = &self.columns.fields[index].ty;
         let applied = if let Type::Primitive(it) = ty {
@@ -145,7 +149,7 @@ impl Table {
     /// Adds the struct at the root of `row`. An error is the reason why this row cannot be added, and leaves the table usable.
     #[inline]
     pub(crate) fn add(&mut self, source: &Source, row: &Row) -> Result<(), String> {
-        let Output { writers, buffers, bytes, partition, .. } = &mut self.output;
+        let Output { writers, buffers, bytes, partition, partitions, .. } = &mut self.output;
         let writer =
             writers.get(&source.id).expect("TABLE-9 a source is prepared").as_ref().map_err(String::clone)?;
         let Cell::Struct(first) = row.get(0) else { unreachable!("TABLE-10 a row is a struct") };
@@ -158,6 +162,11 @@ impl Table {
         }
         let (batch, size) = match buffers.get_mut(partition) {
             Some(buffer) => buffer,
+            None if partitions.len() >= MAX_PARTITIONS && !partitions.contains(partition) => {
+                return Err(format!(
+                    "the table has {MAX_PARTITIONS} partitions already; change ottla.iceberg.partition.by, and build it again"
+                ));
+            }
             None => new_buffer(buffers, bytes, partition, &self.layout),
         };
         let added = writer.shredder.append(row, batch)?;

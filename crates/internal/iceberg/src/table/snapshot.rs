@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_base::clock::now_ms;
+use ottla_tables::Stored;
 
 use super::{Io, Table, snapshot_id};
-use crate::commit::Stored;
 use crate::error::Result;
 use crate::format::manifest::{Content, DataFile, Manifest};
 

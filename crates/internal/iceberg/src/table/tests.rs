@@ -2,9 +2,9 @@
 
 use ottla_base::random::Random;
 use ottla_schemas::rows::{Cell, Member, Row, Shape};
+use ottla_tables::{Appended, Ledger};
 
 use super::*;
-use crate::commit::{Appended, Ledger};
 
 fn source() -> Arc<Source> {
     let members = [

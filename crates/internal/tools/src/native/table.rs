@@ -49,7 +49,7 @@ enum Command {
         /// The topic.
         topic: String,
     },
-    /// Compare every row with the topic's records. The table takes no new records meanwhile. The exit status is 1 if they differ.
+    /// Flush, and compare every row with the topic's records. The table takes no new records meanwhile. The exit status is 1 if they differ.
     Check {
         /// The topic.
         topic: String,
@@ -279,6 +279,7 @@ async fn check(cluster: &Cluster, topic: &str, form: OutputFormat) -> Result<Exi
             0,
         )),
     };
+    flush(cluster, topic).await?;
     let (check, gaps) = await_command(cluster, topic, TableAction::Check, ended).await?;
     let TableCheck { error, records, rows, dead_letters, unverified, faults, examples, .. } = &check;
     if let Some(why) = error {
@@ -295,8 +296,9 @@ async fn check(cluster: &Cluster, topic: &str, form: OutputFormat) -> Result<Exi
         }
     }
     match (faults, gaps) {
-        (0, 0) if form == OutputFormat::Text => println!("the table equals the topic"),
-        (0, 0) => {}
+        (0, 0) if form == OutputFormat::Json => {}
+        (0, 0) if *unverified == 0 => println!("the table equals the topic"),
+        (0, 0) => println!("the table has every record that the topic has"),
         (0, _) => {
             return Err(format!(
                 "the table has the topic's records, but lacks some that were deleted earlier\n    next: ottla table describe {topic}"

@@ -14,7 +14,7 @@ use crate::{dist, fixtures, peers, process};
 /// Returns how to install `name` (as named in a directive), or `None` if it is available.
 pub fn lacks(name: &str) -> Result<Option<String>> {
     let need = match name {
-        "python" => Need::Python,
+        "python" | "duckdb" => Need::Python,
         "older-python" => Need::OlderPython,
         "java" | "apache" => {
             let missing = machine::lacking(&[Need::Jdk, Need::Maven]);
@@ -46,6 +46,10 @@ pub fn stand_in(name: &str) -> Result<String> {
             let inside = python::newest_environment(&python)?;
             let environment = inside.parent().and_then(|bin| bin.parent()).context("bin/python")?;
             format!("ln -s '{}' venv", environment.display())
+        }
+        // DuckDB's own shell would download its extensions.
+        "duckdb" => {
+            format!("duckdb() {{ {:?} \"$@\"; }}", crate::it::iceberg::readers::program("readers.py")?)
         }
         "pytest" => {
             let inside = fixtures::python_with_wheel(&dist::tree().join("bin/ottla"))?;

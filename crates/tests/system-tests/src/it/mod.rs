@@ -15,6 +15,7 @@ mod disaster;
 mod fixtures;
 mod grpc;
 mod http_api;
+pub mod iceberg;
 mod images;
 mod isolation;
 mod kerberos;
@@ -102,6 +103,8 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("registry-connect", registry::connect, registry::CONNECT_NEEDS),
     group("http", http_api::run, &[]),
     group("http-failover", http_api::failover::run, &[]),
+    group("iceberg", iceberg::run, iceberg::NEEDS),
+    group("iceberg-stores", iceberg::stores, iceberg::STORES_NEED),
     group("share-groups", share_groups::run, share_groups::NEEDS),
     group("fixtures", fixtures::run, fixtures::NEEDS),
     group("streams-groups", streams_groups::run, streams_groups::NEEDS),
@@ -173,6 +176,7 @@ const SETS: &[(&str, &[&str])] = &[
             "consumer-groups",
             "registry",
             "http",
+            "iceberg",
             "disaster-recovery",
         ],
     ),
@@ -243,6 +247,7 @@ const SETS: &[(&str, &[&str])] = &[
             "disaster-accidents",
             "disaster-bad-day",
             "disaster-store",
+            "iceberg-stores",
         ],
     ),
     ("upgrade", &["upgrade"]),

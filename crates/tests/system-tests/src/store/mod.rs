@@ -21,7 +21,7 @@ pub use emulators::{AZURE_ACCOUNT, azure_sas};
 pub use proxy::{Fault, Proxy};
 
 /// Garage requires keys of this form.
-const ACCESS_KEY: &str = "GK000000000000000000000000";
+pub const ACCESS_KEY: &str = "GK000000000000000000000000";
 pub const SECRET_KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 pub const REGION: &str = "us-east-1";
 pub const BUCKET: &str = "tier";

@@ -7,11 +7,12 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::prometheus::Prometheus;
+use crate::batch::{self, Batch};
 use crate::cluster::rig::{Program, Rig, TIMEOUT};
 use crate::process::{self, scratch};
 use crate::server::{System, free_ports};
 
-pub const ALERTS: &[&str] = &["OttlaAuditEventsUnstored", "OttlaBackupOverdue", "OttlaCertificateExpiring"];
+pub const ALERTS: &[&str] = &["OttlaAuditEventsUnstored", "OttlaBackupOverdue", "OttlaCertificateExpiring", "OttlaTableFailing", "OttlaTableGap"];
 
 /// How late a scheduled backup may be, at least.
 const GRACE: Duration = Duration::from_secs(300);
@@ -35,7 +36,9 @@ pub fn run() -> Result<()> {
     rig.nodes[0].set("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT");
     rig.nodes[0].set("ssl.keystore.type", "PEM");
     rig.nodes[0].set("ssl.keystore.location", dir.join("node.pem").display());
-    rig.start()?;
+        let warehouse = dir.join("warehouse");
+    rig.nodes[0].set("ottla.iceberg.warehouse", format!("file://{}", warehouse.display()));
+rig.start()?;
     rig.topic("events", 1, &[])?;
     let mut prometheus = Prometheus::start(&dir, &rig)?;
     let ottla = |name: &str, arguments: &[&str]| {
@@ -52,7 +55,23 @@ pub fn run() -> Result<()> {
     issue(365)?;
     prometheus.resolves("OttlaCertificateExpiring")?;
 
-    prometheus.inject(&["OttlaAuditEventsUnstored", "OttlaBackupOverdue"], || {
+        // A file in the place of the tables' folder makes every upload fail.
+    std::fs::create_dir_all(&warehouse)?;
+    std::fs::write(warehouse.join("kafka"), "")?;
+    prometheus.inject(&["OttlaTableFailing"], || {
+        rig.topic("table", 1, &[("ottla.iceberg.mode", "auto")])?;
+        sleep(Duration::from_secs(30));
+        Ok(())
+    })?;
+    prometheus.inject(&["OttlaTableGap"], || {
+        let mut client = rig.node(1).client()?;
+        client.produce("table", &[0], &Batch::of(batch::record(0, b"x"), 1).bytes())?;
+        client.delete_records("table", 1)?;
+        Ok(std::fs::remove_file(warehouse.join("kafka"))?)
+    })?;
+    prometheus.resolves("OttlaTableFailing")?;
+
+prometheus.inject(&["OttlaAuditEventsUnstored", "OttlaBackupOverdue"], || {
         // No event fits into such a batch, starting with the one about this change.
         ottla(
             "kafka-configs",

@@ -80,6 +80,8 @@ const BAD_VALUES: &[(&str, &str, &str, &str)] = &[
     ("OttlaMirrorPointOld", "broker-0", MIRROR_POINT, "400"),
     ("OttlaMirrorLagHigh", "broker-0", MIRROR_LAG, "2000000"),
     ("OttlaMirrorTopicsFailed", "broker-0", MIRROR_FAILED, "1"),
+    ("OttlaTableFailing", "broker-0", r#"ottla_table_failing{topic="t""#, "1"),
+    ("OttlaTableGap", "broker-0", r#"ottla_table_recent_gap{topic="t""#, "1"),
 ];
 
 /// The ways in which a target's series vanish.

@@ -1,0 +1,177 @@
+//! What happens to a table when its store fails, and when an operator changes it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::readers::{LIMIT, program};
+use super::{catalog, ottla, status};
+use crate::cluster::rig::wait_for;
+use crate::process;
+use crate::registry::cluster::Dev;
+use crate::server::binary;
+use crate::tally::Tally;
+
+pub(super) fn run(tally: &mut Tally, dev: &Dev) {
+    tally.check("Protobuf and JSON Schema give typed columns, and a bad record a dead letter", || {
+        formats(dev)
+    });
+    tally.check("Debezium's events give the current rows", || debezium(dev));
+    tally.check("retention waits for a table that fails, and a deletion is a gap", || retention(dev));
+    tally.check("a check finds a changed file, and a drop builds the table again", || damage(dev));
+}
+
+fn post(dev: &Dev, path: &str, format: &str, body: impl AsRef<[u8]>) -> Result<()> {
+    let content_type = format!("Content-Type: application/vnd.kafka.{format}.v2+json");
+    let response = dev.http(1).send(&format!("POST /topics/{path}"), &[&content_type], body)?;
+    ensure!(response.status == 200, "POST {path} returned {response:.500}");
+    Ok(())
+}
+
+/// Flushes a table, and returns the result of a query without its header.
+fn query(dev: &Dev, topic: &str, sql: &str) -> Result<String> {
+    status(dev, "flush", topic)?;
+    let sql = format!(
+        "ATTACH '' AS o (TYPE iceberg, ENDPOINT '{}', AUTHORIZATION_TYPE 'none'); {sql}",
+        catalog(dev)
+    );
+    let output = process::checked(program("readers.py")?.args(["-csv", "-c", &sql]), LIMIT)?;
+    Ok(output.lines().skip(1).collect::<Vec<_>>().join("; "))
+}
+
+fn formats(dev: &Dev) -> Result<()> {
+    ottla(
+        dev,
+        "topic create mixed -p 1 -c ottla.iceberg.mode=append -c ottla.iceberg.partition.by=bucket(4,id),region",
+    )?;
+    let proto = r#"syntax = "proto3"; import "google/protobuf/timestamp.proto";
+        message M { int32 id = 1; string region = 2; uint64 big = 3; google.protobuf.Timestamp seen = 4; map<string, sint32> tags = 5; M next = 6; }"#;
+    let value = json!({"id": 7, "region": "a/b", "big": u64::MAX.to_string(), "seen": "2030-01-31T12:00:00Z", "tags": {"x": -2}, "next": {"id": 1}});
+    post(
+        dev,
+        "mixed",
+        "protobuf",
+        json!({"value_schema": proto, "records": [{"value": value}, {"value": {}}]}).to_string(),
+    )?;
+    let found = query(
+        dev,
+        "mixed",
+        "SELECT big, epoch(seen), tags['x'], next FROM o.kafka.mixed WHERE id = 7 AND region = 'a/b'",
+    )?;
+    ensure!(found == r#"18446744073709551615,1896091200.0,-2,{"id":1}"#, "{found}");
+
+    ottla(dev, "topic create plain -p 1 -c ottla.iceberg.mode=auto")?;
+    let schema = json!({"type": "object", "properties": {"n": {"type": "integer"}, "born": {"type": "string", "format": "date"}}});
+    post(
+        dev,
+        "plain",
+        "jsonschema",
+        json!({"value_schema": schema.to_string(), "records": [{"value": {"n": 1, "born": "2030-01-31"}}]})
+            .to_string(),
+    )?;
+    post(dev, "plain/records", "json", r#"{"n": 2, "more": true}"#)?;
+    post(dev, "plain/records", "json", r#"{"n": "three"}"#)?;
+    let sql = "SELECT n, born::text, _additional FROM o.kafka.plain UNION ALL SELECT _kafka_offset + 1, _kafka_error, NULL FROM o.dead_letters.plain ORDER BY 1";
+    let found = query(dev, "plain", sql)?;
+    ensure!(
+        found.starts_with(r#"1,2030-01-31,None; 2,None,{"more":true}; 3,it does not match JSON schema"#),
+        "{found}"
+    );
+        // The row without a schema ID keeps `more` among its additional properties.
+    let later = json!({"type": "object", "properties": {"more": {"type": "boolean"}}});
+    dev.api(1).send("PUT /config/plain-value", &["Content-Type: application/json"], r#"{"compatibility": "NONE"}"#)?.ok()?;
+    post(dev, "plain", "jsonschema", json!({"value_schema": later.to_string(), "records": [{"value": {}}]}).to_string())?;
+["mixed", "plain"].iter().try_for_each(|topic| status(dev, "check", topic).map(drop))
+}
+
+fn debezium(dev: &Dev) -> Result<()> {
+    ottla(dev, "topic create changes -c ottla.iceberg.mode=auto")?;
+    let row = json!({"type": "record", "name": "Value", "fields": [{"name": "id", "type": "int"}, {"name": "name", "type": "string"}]});
+    let fields = [
+        ("before", json!(["null", row])),
+        ("after", json!(["null", "Value"])),
+        ("source", json!("string")),
+        ("op", json!("string")),
+    ];
+    let schema = json!({"type": "record", "name": "Envelope", "fields": fields.map(|(name, ty)| json!({"name": name, "type": ty}))});
+    for (id, op, name) in
+        [(1, "r", Some("ann")), (2, "c", Some("bob")), (1, "u", Some("amy")), (2, "d", None)]
+    {
+        let value = json!({"before": null, "after": name.map(|name| json!({"id": id, "name": name})), "source": "db", "op": op});
+        let body = json!({"key_schema": "\"int\"", "value_schema": schema.to_string(), "records": [{"key": id, "value": value}]});
+        post(dev, "changes", "avro", body.to_string())?;
+        status(dev, "flush", "changes")?;
+    }
+    let found = query(dev, "changes", "SELECT id, name FROM o.kafka.changes")?;
+    ensure!(found == "1,amy", "{found}");
+    status(dev, "check", "changes").map(drop)
+}
+
+/// Returns the folder of a table's data files.
+fn data_folder(status: &Value) -> Result<PathBuf> {
+    let metadata = status["metadata_location"]
+        .as_str()
+        .and_then(|url| url.strip_prefix("file://"))
+        .context("it has no metadata")?;
+    Ok(Path::new(metadata).ancestors().nth(2).context("it has no folder")?.join("data"))
+}
+
+fn retention(dev: &Dev) -> Result<()> {
+    ottla(dev, "topic create brief -p 1 -c ottla.iceberg.mode=auto -c retention.ms=1 -c segment.ms=1")?;
+    // A file in the place of the folder makes every upload fail.
+    let folder = data_folder(&status(dev, "flush", "brief")?)?;
+    fs::write(&folder, "")?;
+    (0..6).try_for_each(|number| post(dev, "brief/records", "json", number.to_string()))?;
+    let start = || {
+        Ok::<_, anyhow::Error>(
+            dev.http(1).get("/topics/brief/partitions/0/offsets")?["beginning_offset"].clone(),
+        )
+    };
+    wait_for("the failure", || {
+        status(dev, "describe", "brief")?["problem"].as_str().map(drop).context("it has no problem")
+    })?;
+    sleep(Duration::from_secs(2));
+    ensure!(start()? == 0, "retention has not waited");
+    let file = dev.dir.join("deletion.json");
+    fs::write(
+        &file,
+        json!({"version": 1, "partitions": [{"topic": "brief", "partition": 0, "offset": 2}]}).to_string(),
+    )?;
+    process::checked(
+        Command::new(binary())
+            .args(["kafka-delete-records", "--bootstrap-server", dev.bootstrap(), "--offset-json-file"])
+            .arg(file),
+        LIMIT,
+    )?;
+    fs::remove_file(folder)?;
+    let flushed = status(dev, "flush", "brief")?;
+    ensure!(flushed["rows"] == 4 && flushed["gaps"] == 1, "{flushed}");
+    let health = ottla(dev, "status").unwrap_or_else(|error| error.to_string());
+    ensure!(health.contains("the offsets 0 to 1 of brief-0 were deleted"), "{health}");
+    wait_for("retention", || (start()? == 6).then_some(()).context("the records are kept"))
+}
+
+fn damage(dev: &Dev) -> Result<()> {
+    let mut files = Vec::new();
+    for (topic, value) in [("left", "1"), ("right", "2")] {
+        ottla(dev, &format!("topic create {topic} -p 1 -c ottla.iceberg.mode=auto"))?;
+        post(dev, topic, "json", format!(r#"{{"records": [{{"value": {value}, "timestamp": 1000}}]}}"#))?;
+        files.push(
+            fs::read_dir(data_folder(&status(dev, "flush", topic)?)?)?
+                .next()
+                .context("it has no file")??
+                .path(),
+        );
+    }
+    fs::copy(&files[1], &files[0])?;
+    let error = ottla(dev, "table check left").err().context("the check has passed")?;
+    ensure!(format!("{error:#}").contains("differs from the topic"), "{error:#}");
+    ottla(dev, "table drop left --yes")?;
+    ensure!(status(dev, "flush", "left")?["rows"] == 1 && files[0].exists());
+    status(dev, "check", "left").map(drop)
+}
