@@ -241,6 +241,7 @@ const RESTRICTED: &[(&str, &[&str])] = &[
         &[
             "ottla-admin",
             "ottla-backup",
+            "ottla-iceberg",
             "ottla-client",
             "ottla-http",
             "ottla-quota",

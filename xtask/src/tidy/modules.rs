@@ -245,6 +245,7 @@ const SYSTEM_TESTS: &[Module] = &[
             "server", "store",
         ],
     ),
+    ("table_readers", &["cluster", "install", "machine", "process", "registry", "server", "store"]),
     ("fixtures", &[]),
     ("guide", &["dist"]),
     ("bench", SUPPORT),
@@ -284,6 +285,7 @@ const SUPPORT: &[&str] = &[
     "server",
     "share_members",
     "store",
+    "table_readers",
     "tally",
     "word_count",
 ];

@@ -6,6 +6,7 @@ import { Button, Card, Code, Empty, Grid, Link, Loaded, Notice, Page, Stat, Stat
 import { ClusterCharts } from './charts';
 import { Headline, Problems } from './problems';
 import { Recovery } from './recovery';
+import { IcebergTables } from './tables';
 import { Repairs } from './repairs';
 import { t } from './text';
 import { Tolerance } from './tolerance';
@@ -137,6 +138,7 @@ export function Overview() {
               <Problems problems={problems} />
               <Repairs repairs={diagnosis.repairs} />
               {!is_controller_only && <Recovery />}
+              {!is_controller_only && <IcebergTables />}
               {isNew && <FirstSteps servers={figures.bootstrap_servers} />}
               {!is_controller_only && <ClusterCharts />}
               <Grid>

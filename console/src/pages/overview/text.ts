@@ -171,6 +171,14 @@ export const t = defineText(
       failedTopics: (count: number) => `${counted(count, 'topic')} no longer followed`,
       unknown: 'Failed to read the current state',
     },
+    tables: {
+      title: 'Iceberg tables',
+      note: 'A query finds every record that is older than the lag',
+      worst: (shown: number, all: number) => `The ${formatCount(shown)} of ${formatCount(all)} tables that have problems or the highest lag`,
+      states: { starting: 'Starting', running: 'Running', failing: 'Failing', stopped: 'Stopped', unknown: 'Unknown' } as Record<string, string>,
+      rows: 'Rows',
+      deadLetters: 'Dead letters',
+    },
   },
   {
     overview: '개요',
@@ -328,6 +336,14 @@ export const t = defineText(
       gaps: (count) => `누락 구간 ${formatCount(count)}개: 복사하기 전에 레코드가 삭제되었습니다`,
       failedTopics: (count) => `토픽 ${formatCount(count)}개를 더 이상 따라가지 않습니다`,
       unknown: '현재 상태를 읽지 못했습니다',
+    },
+    tables: {
+      title: 'Iceberg 테이블',
+      note: '랙보다 오래된 레코드는 모두 쿼리에서 조회됩니다',
+      worst: (shown, all) => `테이블 ${formatCount(all)}개 중 문제가 있거나 랙이 가장 큰 ${formatCount(shown)}개`,
+      states: { starting: '시작 중', running: '실행 중', failing: '실패', stopped: '중지됨', unknown: '알 수 없음' },
+      rows: '행',
+      deadLetters: '데드 레터',
     },
   },
 );

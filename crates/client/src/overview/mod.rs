@@ -8,6 +8,7 @@ mod min_isr;
 mod problems;
 pub mod reports;
 mod survey;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod tier;
@@ -19,4 +20,5 @@ pub use min_isr::{MinIsrCache, fetch_min_isr};
 pub use ottla_status::problem::{ClusterProblem, ProblemDetails, ProblemSeverity, Unchecked};
 pub use problems::Health;
 pub use survey::{PartitionHealth, Survey, Voters};
+pub use tables::Tables;
 pub use view::{Broker, Member, Quorum, View};

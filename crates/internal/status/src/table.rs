@@ -71,6 +71,16 @@ pub struct TableStatus {
 }
 
 impl TableStatus {
+    /// Returns `starting`, `running`, `failing` or `stopped`.
+    pub fn state(&self) -> &'static str {
+        match self {
+            TableStatus { problem: Some(_), .. } => "failing",
+            TableStatus { is_stopped: true, .. } => "stopped",
+            TableStatus { metadata_location: None, .. } => "starting",
+            _ => "running",
+        }
+    }
+
     /// Returns its problem, unless that may still be a short one.
     pub fn failure(&self, now_ms: i64) -> Option<&str> {
         self.problem

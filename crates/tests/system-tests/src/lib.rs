@@ -21,6 +21,7 @@ mod releases;
 mod results;
 mod share_members;
 mod store;
+mod table_readers;
 mod word_count;
 
 use anyhow::{Result, bail};

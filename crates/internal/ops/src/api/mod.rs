@@ -18,6 +18,7 @@ mod router;
 mod schemas;
 mod security;
 mod session;
+mod tables;
 mod topics;
 mod usage;
 
@@ -42,6 +43,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         session::routes,
         overview::routes,
         recovery::routes,
+        tables::routes,
         history::routes,
         topics::routes,
         messages::routes,

@@ -1,16 +1,14 @@
 //! `ottla table`: shows the Iceberg tables, and sends commands to the brokers that write them.
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand};
 use ottla_admin::{Admin, ConfigChange, ConfigResourceType};
-use ottla_client::overview::reports;
+use ottla_client::overview::Tables;
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition};
 use ottla_records::clock::now_ms;
-use ottla_status::report::MissingReason;
-use ottla_status::table::{TableAction, TableCheck, TableCommand, TableStatus, TablesReport};
+use ottla_status::table::{TableAction, TableCheck, TableCommand, TableStatus};
 use serde_json::json;
 
 use super::status::{ago, plain, table};
@@ -23,6 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// Show and check the Iceberg tables of topics. A topic becomes a table with ottla.iceberg.mode=auto.
 #[derive(Debug, Parser)]
 #[command(
+    disable_help_subcommand = true,
     after_help = "Examples:\n  ottla table list\n  ottla table flush orders\n  ottla table check orders"
 )]
 pub(super) struct Arguments {
@@ -84,90 +83,34 @@ async fn execute(Arguments { bootstrap, output, command }: Arguments) -> Result<
     Ok(ExitCode::SUCCESS)
 }
 
-/// What all brokers report.
-struct Survey {
-    tables: Vec<TableStatus>,
-    /// The tables that no broker has reported.
-    unknown: BTreeSet<String>,
-    /// The possible reasons for that.
-    problems: BTreeSet<String>,
-}
-
-async fn survey(cluster: &Cluster) -> Result<Survey, String> {
-    cluster.metadata(Some(&[])).await.map_err(|error| error.to_string())?;
-    let mut survey = Survey { tables: Vec::new(), unknown: BTreeSet::new(), problems: BTreeSet::new() };
-    let mut has_report = false;
-    for report in reports::fetch_all::<TablesReport>(cluster).await.into_values() {
-        match report {
-            Ok(report) => {
-                survey.tables.extend(report.tables);
-                survey.unknown.extend(report.topics);
-                survey.problems.extend(report.problem);
-                has_report = true;
-            }
-            Err(missing) if missing.reason == MissingReason::Denied => {
-                return Err("this command needs DescribeConfigs on the cluster".to_owned());
-            }
-            Err(missing) => _ = survey.problems.insert(missing.detail),
-        }
-    }
-    survey.tables.iter().for_each(|table| _ = survey.unknown.remove(&table.topic));
-    survey
-        .tables
-        .sort_unstable_by(|one, other| (&one.topic, other.complete_ms).cmp(&(&other.topic, one.complete_ms)));
-    survey.tables.dedup_by(|later, first| later.topic == first.topic);
-    if has_report { Ok(survey) } else { Err(format!("no broker reports its tables: {}", survey.why())) }
-}
-
-impl Survey {
-    fn why(&self) -> String {
-        let guess =
-            "its partition of __ottla_tables has no leader, or one that is not a broker of this release";
-        if self.problems.is_empty() {
-            guess.to_owned()
-        } else {
-            self.problems.iter().cloned().collect::<Vec<_>>().join("; ")
-        }
-    }
-}
-
 /// Returns a table's status. It waits for a writer that is starting.
 async fn find(cluster: &Cluster, topic: &str) -> Result<TableStatus, String> {
     let began = Instant::now();
     loop {
-        let mut survey = survey(cluster).await?;
-        if let Some(index) = survey.tables.iter().position(|table| table.topic == topic) {
-            return Ok(survey.tables.swap_remove(index));
-        } else if !survey.unknown.contains(topic) && began.elapsed() > PATIENCE / 20 {
+        let mut found = Tables::fetch(cluster).await?;
+        if let Some(index) = found.tables.iter().position(|table| table.topic == topic) {
+            return Ok(found.tables.swap_remove(index));
+        } else if !found.unknown.contains(topic) && began.elapsed() > PATIENCE / 20 {
             return Err(format!(
                 "there is no table {topic}\n    next: ottla topic set {topic} ottla.iceberg.mode=auto"
             ));
         } else if began.elapsed() > PATIENCE {
-            return Err(format!("no broker writes the table {topic}: {}", survey.why()));
+            return Err(format!("no broker writes the table {topic}: {}", found.why()));
         }
         tokio::time::sleep(POLL).await;
     }
 }
 
-fn state(status: &TableStatus) -> &'static str {
-    match status {
-        TableStatus { problem: Some(_), .. } => "failing",
-        TableStatus { is_stopped: true, .. } => "stopped",
-        TableStatus { metadata_location: None, .. } => "starting",
-        _ => "running",
-    }
-}
-
 async fn list(cluster: &Cluster, form: OutputFormat) -> Result<ExitCode, String> {
-    let survey = survey(cluster).await?;
+    let found = Tables::fetch(cluster).await?;
     let row = |it: &TableStatus| {
         let lag = it.lag_ms(now_ms()).map_or("-".to_owned(), |ms| format!("{} s", ms / 1_000));
         let numbers = [it.rows, it.dead_letters, it.gaps, it.files].map(|number| number.to_string());
-        [it.topic.clone(), state(it).to_owned(), it.kind.clone(), lag].into_iter().chain(numbers).collect()
+        [it.topic.clone(), it.state().to_owned(), it.kind.clone(), lag].into_iter().chain(numbers).collect()
     };
     match form {
-        OutputFormat::Json => println!("{}", json!(survey.tables)),
-        OutputFormat::Text if survey.tables.is_empty() && survey.unknown.is_empty() => {
+        OutputFormat::Json => println!("{}", json!(found.tables)),
+        OutputFormat::Text if found.tables.is_empty() && found.unknown.is_empty() => {
             println!("no topic is a table; set ottla.iceberg.mode=auto on one");
         }
         OutputFormat::Text => {
@@ -175,14 +118,14 @@ async fn list(cluster: &Cluster, form: OutputFormat) -> Result<ExitCode, String>
             table(
                 &mut out,
                 &["TABLE", "STATE", "KIND", "LAG", "ROWS", "DEAD LETTERS", "GAPS", "FILES"],
-                survey.tables.iter().map(row).collect(),
+                found.tables.iter().map(row).collect(),
             );
             print!("{out}");
         }
     }
-    match survey.unknown.iter().map(String::as_str).collect::<Vec<_>>().join(", ") {
+    match found.unknown.iter().map(String::as_str).collect::<Vec<_>>().join(", ") {
         names if names.is_empty() => Ok(ExitCode::SUCCESS),
-        names => Err(format!("no broker writes {names}: {}", survey.why())),
+        names => Err(format!("no broker writes {names}: {}", found.why())),
     }
 }
 
@@ -190,7 +133,7 @@ fn describe(status: &TableStatus) -> String {
     let complete = status.complete_ms.map(|ms| format!("as of {}", ago(ms, now_ms())));
     let lines = [
         ("table", Some(format!("kafka.{}", status.topic))),
-        ("state", Some(format!("{}, on broker {}", state(status), status.broker))),
+        ("state", Some(format!("{}, on broker {}", status.state(), status.broker))),
         ("kind", Some(status.kind.clone())),
         ("rows", Some(status.rows.to_string())),
         (
@@ -326,9 +269,9 @@ async fn drop_table(cluster: &Cluster, topic: &str, is_confirmed: bool) -> Resul
     send(cluster, topic, TableAction::Drop).await?;
     let began = Instant::now();
     loop {
-        let survey = survey(cluster).await?;
-        let old = survey.tables.iter().find(|it| it.topic == topic);
-        if old.map_or(!survey.unknown.contains(topic), |it| {
+        let found = Tables::fetch(cluster).await?;
+        let old = found.tables.iter().find(|it| it.topic == topic);
+        if old.map_or(!found.unknown.contains(topic), |it| {
             it.id != before.id || (it.id.is_empty() && it.problem.is_none())
         }) {
             println!("dropped the table {topic}");
@@ -336,7 +279,7 @@ async fn drop_table(cluster: &Cluster, topic: &str, is_confirmed: bool) -> Resul
         } else if began.elapsed() > PATIENCE {
             return Err(format!(
                 "the table {topic} is not dropped yet: {}",
-                old.and_then(|it| it.problem.clone()).unwrap_or_else(|| survey.why())
+                old.and_then(|it| it.problem.clone()).unwrap_or_else(|| found.why())
             ));
         }
         tokio::time::sleep(POLL).await;

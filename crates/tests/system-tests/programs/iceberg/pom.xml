@@ -1,4 +1,4 @@
-<!-- The jars of Iceberg's REST catalog, and of its reader for Spark. Nothing is built. -->
+<!-- The jars of Iceberg's REST catalog, its reader for Spark and its sink for Kafka Connect. Nothing is built. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla</groupId>
@@ -25,6 +25,16 @@
       <dependencies>
         <dependency><groupId>org.apache.iceberg</groupId><artifactId>iceberg-aws-bundle</artifactId><version>1.12.0</version></dependency>
         <dependency><groupId>org.apache.iceberg</groupId><artifactId>iceberg-spark-runtime-4.1_2.13</artifactId><version>1.12.0</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>sink</id>
+      <dependencies>
+        <dependency><groupId>org.apache.iceberg</groupId><artifactId>iceberg-kafka-connect</artifactId><version>1.12.0</version></dependency>
+        <dependency><groupId>org.apache.iceberg</groupId><artifactId>iceberg-orc</artifactId><version>1.12.0</version></dependency>
+        <dependency><groupId>org.apache.iceberg</groupId><artifactId>iceberg-parquet</artifactId><version>1.12.0</version></dependency>
+        <dependency><groupId>org.apache.hadoop</groupId><artifactId>hadoop-client-api</artifactId><version>3.4.3</version></dependency>
+        <dependency><groupId>org.apache.hadoop</groupId><artifactId>hadoop-client-runtime</artifactId><version>3.4.3</version></dependency>
       </dependencies>
     </profile>
   </profiles>

@@ -62,8 +62,8 @@ def with_spark(url):
         "spark.sql.catalog.ottla.uri": url,
     }
     spark = SparkSession.builder.master("local[1]").config(map=settings).getOrCreate()
-        assert spark.sql("SELECT file_path FROM ottla.kafka.users.files").collect()
-return [spark.sql(query).collect() for query in QUERIES]
+    assert spark.sql("SELECT file_path FROM ottla.kafka.users.files").collect()
+    return [spark.sql(query).collect() for query in QUERIES]
 
 
 if sys.argv[1] == "-csv":

@@ -9,6 +9,7 @@ mod floor;
 mod groups;
 mod growth;
 mod http;
+mod iceberg;
 mod load;
 mod method;
 mod paired;
@@ -42,12 +43,12 @@ usage: cargo xtask bench [--quick] [--only PART] [--against apache|ottla] [--pro
 
   --quick          smoke test with a tenth of the records and partitions; results are not representative
   --only PART      run one part: start, load, floor, partitions, cluster, compaction, security, share, groups (or its
-                   halves group-joins and group-kills) or tools; paired, growth, tiered, registry, http, recovery and
-                   scale run only with this option
+                   halves group-joins and group-kills) or tools; paired, growth, tiered, registry, http, iceberg, recovery
+                   and scale run only with this option
   --program FILE   measure this ottla binary instead of building one
   --write          write the results to docs/results/tables.md
 
-with --only paired, growth, tiered, registry, http or recovery:
+with --only paired, growth, tiered, registry, http, iceberg or recovery:
   --rows NAME,...  run these rows; an unknown name lists all
   --runs N         the runs of each side (5 for paired and registry, otherwise 3)
 
@@ -57,7 +58,7 @@ with --only paired:
   --baseline FILE  also compare with this ottla binary; with --against ottla, only with it
 ";
 
-const PARTS: [&str; 17] = [
+const PARTS: [&str; 18] = [
     "start",
     "load",
     "floor",
@@ -74,6 +75,7 @@ const PARTS: [&str; 17] = [
     "tiered",
     "registry",
     "http",
+    "iceberg",
     "recovery",
 ];
 
@@ -132,7 +134,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     );
     let (is_paired, has_rows) = (
         only == Some("paired"),
-        matches!(only, Some("paired" | "growth" | "tiered" | "registry" | "http" | "recovery")),
+        matches!(only, Some("paired" | "growth" | "tiered" | "registry" | "http" | "iceberg" | "recovery")),
     );
     ensure!(
         is_paired || (options.seconds.is_none() && options.warm.is_none() && options.baseline.is_none()),
@@ -140,7 +142,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     );
     ensure!(
         has_rows || (options.runs.is_none() && options.rows.is_empty()),
-        "--runs and --rows need --only paired, growth, tiered, registry, http or recovery"
+        "--runs and --rows need --only paired, growth, tiered, registry, http, iceberg or recovery"
     );
     ensure!(
         systems.len() == 2 || only != Some("tiered"),
@@ -149,7 +151,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     if has_rows {
         ensure!(
             systems.contains(&System::Ottla),
-            "paired, growth, registry, http and recovery always measure Ottla; omit --against apache"
+            "paired, growth, registry, http, iceberg and recovery always measure Ottla; omit --against apache"
         );
         server::build()?;
         let mut report = Report::default();
@@ -158,6 +160,7 @@ pub fn run(words: &[&str]) -> Result<()> {
             Some("paired") => paired::measure(&load_tools(scale)?, &systems, &options, &mut report.paired)?,
             Some("registry") => registry::measure(&options, &mut report.paired)?,
             Some("http") => http::measure(&options, &mut report.paired)?,
+            Some("iceberg") => iceberg::measure(&options, &mut report.paired)?,
             Some("recovery") => recovery::measure(&options, &mut report.paired)?,
             _ => growth::measure(&options, &mut report.paired)?,
         }

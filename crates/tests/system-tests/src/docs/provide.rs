@@ -49,7 +49,7 @@ pub fn stand_in(name: &str) -> Result<String> {
         }
         // DuckDB's own shell would download its extensions.
         "duckdb" => {
-            format!("duckdb() {{ {:?} \"$@\"; }}", crate::it::iceberg::readers::program("readers.py")?)
+            format!("duckdb() {{ {:?} \"$@\"; }}", crate::table_readers::program("readers.py")?)
         }
         "pytest" => {
             let inside = fixtures::python_with_wheel(&dist::tree().join("bin/ottla"))?;

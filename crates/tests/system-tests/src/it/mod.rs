@@ -15,7 +15,7 @@ mod disaster;
 mod fixtures;
 mod grpc;
 mod http_api;
-pub mod iceberg;
+mod iceberg;
 mod images;
 mod isolation;
 mod kerberos;

@@ -1,7 +1,6 @@
 //! `iceberg` and `iceberg-stores`: topics as Iceberg tables, judged by a `read_committed` consumer and by Iceberg's readers.
 
 mod operations;
-pub mod readers;
 
 use std::fs;
 use std::process::Command;
@@ -17,8 +16,8 @@ use crate::process::{self, KillOnDrop, scratch};
 use crate::registry::cluster::Dev;
 use crate::server::{System, binary};
 use crate::store::{self, Fault, Kind, Proxy, Store};
+use crate::table_readers::{self as readers, LIMIT, Reader};
 use crate::tally::Tally;
-use readers::{LIMIT, Reader};
 
 pub const NEEDS: &[Need] = &[Need::Python];
 pub const STORES_NEED: &[Need] = &[Need::Python, Need::Jdk, Need::Maven];
@@ -31,7 +30,11 @@ const SETTINGS: [&str; 3] = [
 ];
 
 pub fn run(tally: &mut Tally, _: System) {
-    match Dev::start("it-iceberg", &SETTINGS) {
+        let start = || {
+        let tier = format!("ottla.tiered.url=file://{}", scratch("it-iceberg-tier")?.display());
+        Dev::start("it-iceberg", &[&SETTINGS[..], &[&tier, "remote.log.manager.task.interval.ms=200"]].concat())
+    };
+    match start() {
         Ok(mut dev) => {
             tally.check(
                 "DuckDB and PyIceberg find a consumer's rows after transactions, a schema change and kills",
@@ -50,7 +53,7 @@ pub fn run(tally: &mut Tally, _: System) {
 }
 
 pub fn stores(tally: &mut Tally, _: System) {
-        tally.check("all three readers find a consumer's rows in a folder, through both catalogs", || {
+    tally.check("all three readers find a consumer's rows in a folder, through both catalogs", || {
         let (_server, external) = readers::start_catalog()?;
         let setting = format!("ottla.iceberg.catalog.url={external}");
         let mut dev = Dev::start("it-iceberg-folder", &[&SETTINGS[..], &[&setting]].concat())?;
@@ -61,7 +64,10 @@ pub fn stores(tally: &mut Tally, _: System) {
         ottla(&dev, "table drop ledger --yes")?;
         status(&dev, "check", "ledger")?;
         Reader::DuckDb.expect(&external, None, &expected)?;
-        ensure!(status(&dev, "describe", "ledger")?["problem"].is_null(), "the new table has not replaced the old one");
+        ensure!(
+            status(&dev, "describe", "ledger")?["problem"].is_null(),
+            "the new table has not replaced the old one"
+        );
         dev.stop()
     });
     tally.check("all three readers find them on MinIO, after kills and outages of the store", || {

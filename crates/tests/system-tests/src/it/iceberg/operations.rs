@@ -9,12 +9,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::readers::{LIMIT, program};
 use super::{catalog, ottla, status};
 use crate::cluster::rig::wait_for;
 use crate::process;
 use crate::registry::cluster::Dev;
 use crate::server::binary;
+use crate::table_readers::{LIMIT, program};
 use crate::tally::Tally;
 
 pub(super) fn run(tally: &mut Tally, dev: &Dev) {
@@ -23,7 +23,8 @@ pub(super) fn run(tally: &mut Tally, dev: &Dev) {
     });
     tally.check("Debezium's events give the current rows", || debezium(dev));
     tally.check("retention waits for a table that fails, and a deletion is a gap", || retention(dev));
-    tally.check("a check finds a changed file, and a drop builds the table again", || damage(dev));
+        tally.check("a new table has the records that only the tier still has", || tiered(dev));
+tally.check("a check finds a changed file, and a drop builds the table again", || damage(dev));
 }
 
 fn post(dev: &Dev, path: &str, format: &str, body: impl AsRef<[u8]>) -> Result<()> {
@@ -63,7 +64,7 @@ fn formats(dev: &Dev) -> Result<()> {
         "mixed",
         "SELECT big, epoch(seen), tags['x'], next FROM o.kafka.mixed WHERE id = 7 AND region = 'a/b'",
     )?;
-    ensure!(found == r#"18446744073709551615,1896091200.0,-2,{"id":1}"#, "{found}");
+    ensure!(found == r#"18446744073709551615,1896091200.0,-2,{"id":1,"region":"","big":"0","tags":{}}"#, "{found}");
 
     ottla(dev, "topic create plain -p 1 -c ottla.iceberg.mode=auto")?;
     let schema = json!({"type": "object", "properties": {"n": {"type": "integer"}, "born": {"type": "string", "format": "date"}}});
@@ -82,11 +83,18 @@ fn formats(dev: &Dev) -> Result<()> {
         found.starts_with(r#"1,2030-01-31,None; 2,None,{"more":true}; 3,it does not match JSON schema"#),
         "{found}"
     );
-        // The row without a schema ID keeps `more` among its additional properties.
+    // The row without a schema ID keeps `more` among its additional properties.
     let later = json!({"type": "object", "properties": {"more": {"type": "boolean"}}});
-    dev.api(1).send("PUT /config/plain-value", &["Content-Type: application/json"], r#"{"compatibility": "NONE"}"#)?.ok()?;
-    post(dev, "plain", "jsonschema", json!({"value_schema": later.to_string(), "records": [{"value": {}}]}).to_string())?;
-["mixed", "plain"].iter().try_for_each(|topic| status(dev, "check", topic).map(drop))
+    dev.api(1)
+        .send("PUT /config/plain-value", &["Content-Type: application/json"], r#"{"compatibility": "NONE"}"#)?
+        .ok()?;
+    post(
+        dev,
+        "plain",
+        "jsonschema",
+        json!({"value_schema": later.to_string(), "records": [{"value": {}}]}).to_string(),
+    )?;
+    ["mixed", "plain"].iter().try_for_each(|topic| status(dev, "check", topic).map(drop))
 }
 
 fn debezium(dev: &Dev) -> Result<()> {
@@ -154,6 +162,20 @@ fn retention(dev: &Dev) -> Result<()> {
     let health = ottla(dev, "status").unwrap_or_else(|error| error.to_string());
     ensure!(health.contains("the offsets 0 to 1 of brief-0 were deleted"), "{health}");
     wait_for("retention", || (start()? == 6).then_some(()).context("the records are kept"))
+}
+
+fn tiered(dev: &Dev) -> Result<()> {
+    ottla(dev, "topic create cold -p 1 -c remote.storage.enable=true -c local.retention.ms=1 -c segment.ms=1")?;
+    (1..=6).try_for_each(|number| post(dev, "cold/records", "json", number.to_string()))?;
+    wait_for("the deletion of local segments", || {
+        let start = ottla(dev, &format!("kafka-get-offsets --bootstrap-server {} --topic cold --time earliest-local", dev.bootstrap()))?;
+        ensure!(start.trim().strip_prefix("cold:0:").context("no offset")?.parse::<i64>()? >= 3, "{start}");
+        Ok(())
+    })?;
+    ottla(dev, "topic set cold ottla.iceberg.mode=auto")?;
+    let found = query(dev, "cold", "SELECT count(*), sum(_kafka_value::int) FROM o.kafka.cold")?;
+    ensure!(found == "6,21", "{found}");
+    status(dev, "check", "cold").map(drop)
 }
 
 fn damage(dev: &Dev) -> Result<()> {

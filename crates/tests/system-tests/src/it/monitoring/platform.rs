@@ -12,7 +12,13 @@ use crate::cluster::rig::{Program, Rig, TIMEOUT};
 use crate::process::{self, scratch};
 use crate::server::{System, free_ports};
 
-pub const ALERTS: &[&str] = &["OttlaAuditEventsUnstored", "OttlaBackupOverdue", "OttlaCertificateExpiring", "OttlaTableFailing", "OttlaTableGap"];
+pub const ALERTS: &[&str] = &[
+    "OttlaAuditEventsUnstored",
+    "OttlaBackupOverdue",
+    "OttlaCertificateExpiring",
+    "OttlaTableFailing",
+    "OttlaTableGap",
+];
 
 /// How late a scheduled backup may be, at least.
 const GRACE: Duration = Duration::from_secs(300);
@@ -36,9 +42,9 @@ pub fn run() -> Result<()> {
     rig.nodes[0].set("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT");
     rig.nodes[0].set("ssl.keystore.type", "PEM");
     rig.nodes[0].set("ssl.keystore.location", dir.join("node.pem").display());
-        let warehouse = dir.join("warehouse");
+    let warehouse = dir.join("warehouse");
     rig.nodes[0].set("ottla.iceberg.warehouse", format!("file://{}", warehouse.display()));
-rig.start()?;
+    rig.start()?;
     rig.topic("events", 1, &[])?;
     let mut prometheus = Prometheus::start(&dir, &rig)?;
     let ottla = |name: &str, arguments: &[&str]| {
@@ -55,7 +61,7 @@ rig.start()?;
     issue(365)?;
     prometheus.resolves("OttlaCertificateExpiring")?;
 
-        // A file in the place of the tables' folder makes every upload fail.
+    // A file in the place of the tables' folder makes every upload fail.
     std::fs::create_dir_all(&warehouse)?;
     std::fs::write(warehouse.join("kafka"), "")?;
     prometheus.inject(&["OttlaTableFailing"], || {
@@ -71,7 +77,7 @@ rig.start()?;
     })?;
     prometheus.resolves("OttlaTableFailing")?;
 
-prometheus.inject(&["OttlaAuditEventsUnstored", "OttlaBackupOverdue"], || {
+    prometheus.inject(&["OttlaAuditEventsUnstored", "OttlaBackupOverdue"], || {
         // No event fits into such a batch, starting with the one about this change.
         ottla(
             "kafka-configs",

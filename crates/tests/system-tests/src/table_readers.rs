@@ -16,20 +16,16 @@ use crate::server::free_ports;
 use crate::store::{ACCESS_KEY, REGION, SECRET_KEY, Store};
 use crate::{install, process};
 
-pub(super) const LIMIT: Duration = Duration::from_secs(300);
- 2] = [
-    "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0",
-    "org.apache.iceberg:iceberg-aws-bundle:1.12.0",
-];
+pub const LIMIT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reader {
+pub enum Reader {
     DuckDb,
     PyIceberg,
     Spark,
 }
 
-fn source(name: &str) -> PathBuf {
+pub fn source(name: &str) -> PathBuf {
     process::root().join("crates/tests/system-tests/programs/iceberg").join(name)
 }
 
@@ -49,11 +45,18 @@ pub fn program(script: &str) -> Result<Command> {
 }
 
 /// Fetches the dependencies of a profile of `pom.xml` once, and returns their class path.
-fn class_path(profile: &str) -> Result<String> {
+pub fn class_path(profile: &str) -> Result<String> {
     let (dir, pom) = (process::target().join(format!("peers/iceberg-{profile}")), source("pom.xml"));
     install::once(&dir, &std::fs::read_to_string(&pom)?, || {
         let mut mvn = Command::new(Need::Maven.require()?);
-        mvn.args(["-q", "-B", "dependency:copy-dependencies", "-P", profile, &format!("-DoutputDirectory={}", dir.display())]);
+        mvn.args([
+            "-q",
+            "-B",
+            "dependency:copy-dependencies",
+            "-P",
+            profile,
+            &format!("-DoutputDirectory={}", dir.display()),
+        ]);
         mvn.arg(format!("-Dottla.build={}", dir.join("build").display())).arg("-f").arg(&pom);
         process::checked(mvn.env("JAVA_HOME", machine::jdk().context("no JDK")?), LIMIT).map(drop)
     })?;
@@ -61,20 +64,23 @@ fn class_path(profile: &str) -> Result<String> {
 }
 
 /// Starts Iceberg's own REST catalog, and returns its URL.
-pub(super) fn start_catalog() -> Result<(KillOnDrop, String)> {
+pub fn start_catalog() -> Result<(KillOnDrop, String)> {
     let (dir, [port]) = (process::scratch("it-iceberg-catalog")?, free_ports()?);
-    let (log, mut java) = (File::create(dir.join("log"))?, Command::new(machine::jdk().context("no JDK")?.join("bin/java")));
-    java.args(["-Xmx400m", "-XX:TieredStopAtLevel=1", "-cp", &class_path("catalog")?]).arg(source("Catalog.java"));
-    let server = KillOnDrop(java.arg(port.to_string()).arg(&dir).stdout(log.try_clone()?).stderr(log).spawn()?);
+    let (log, mut java) =
+        (File::create(dir.join("log"))?, Command::new(machine::jdk().context("no JDK")?.join("bin/java")));
+    java.args(["-Xmx400m", "-XX:TieredStopAtLevel=1", "-cp", &class_path("catalog")?])
+        .arg(source("Catalog.java"));
+    let server =
+        KillOnDrop(java.arg(port.to_string()).arg(&dir).stdout(log.try_clone()?).stderr(log).spawn()?);
     wait_for("Iceberg's catalog", || Api::on(port).get("/v1/config"))?;
     Ok((server, Api::on(port).url()))
 }
 
 impl Reader {
-    pub(super) const ALL: [Reader; 3] = [Reader::PyIceberg, Reader::DuckDb, Reader::Spark];
+    pub const ALL: [Reader; 3] = [Reader::PyIceberg, Reader::DuckDb, Reader::Spark];
 
     /// Fails unless the workload's tables have these rows.
-    pub(super) fn expect(self, catalog: &str, store: Option<&Store>, expected: &Value) -> Result<()> {
+    pub fn expect(self, catalog: &str, store: Option<&Store>, expected: &Value) -> Result<()> {
         let mut command = if self == Reader::Spark {
             python("python-spark", "requirements-spark.txt", "readers.py")?
         } else {
