@@ -49,7 +49,8 @@ pub struct Config {
     pub fetch_snapshot_max_bytes: i32,
     /// Whether an observer of a dynamic quorum adds itself as a voter (`controller.quorum.auto.join.enable`).
     pub auto_join: bool,
-    /// Whether to start an election early when the leader refuses connections. Kafka does not.
+    /// Whether to start an election early when the leader refuses connections, and to take turns with the other voters when it is
+    /// silent. Kafka does neither.
     pub early_election: bool,
     /// Whether to start an election soon after starting without a leader. Kafka does not.
     pub early_start: bool,

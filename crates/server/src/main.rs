@@ -39,8 +39,8 @@ usage: ottla COMMAND [ARGUMENTS]
   topic list | describe | create | delete | grow | set | set-rf
   group list | describe | members | reset | delete
   schema list | get | register | check | diff | delete
-    table list | describe | flush | check | drop      show and check the Iceberg tables of topics
-apply -f FILE [--check] [--prune], export         keep topics, users, ACLs, quotas and schemas in YAML files
+  table list | describe | flush | check | drop      show and check the Iceberg tables of topics
+  apply -f FILE [--check] [--prune], export         keep topics, users, ACLs, quotas and schemas in YAML files
   top [--by user | client | topic]                  show the clients that load the cluster most
   audit [--user NAME] [--resource TEXT]             search the log of changes, failed logins and denied requests
   rebalance --plan | --execute                      balance replicas and leaders across the brokers

@@ -15,7 +15,7 @@
 //! therefore marked as suspect as soon as the connection breaks, so that a new incarnation with the same log
 //! directories can register immediately.
 //!
-//! The session timeout covers hosts that go silent, and brokers that this controller has never reached (their address may not be
+//! [`super::silent_brokers`] covers hosts that go silent, and the session timeout covers brokers that this controller has never reached (their address may not be
 //! meant for controllers). Standby controllers watch too, so that the next active controller knows which brokers it has
 //! reached. `ottla.early.fencing.enable=false` disables all of this.
 
@@ -51,7 +51,7 @@ const REPLICATING_BACKOFF: Duration = Duration::from_millis(50);
 /// The connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for committing the fencing decision.
-const TIMEOUT_MS: i32 = 1_000;
+pub(super) const TIMEOUT_MS: i32 = 1_000;
 
 /// For each broker, a token that lives as long as the connection that carried its latest heartbeat.
 #[derive(Default)]
@@ -164,18 +164,41 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
 
 /// Returns whether the broker sees the connection come from this end of it.
 async fn is_direct(connection: &Connection) -> bool {
-    has_feature(connection, LIVENESS_SOFTWARE, &client_address_feature(connection.local_address())).await
+    let address = client_address_feature(connection.local_address());
+    features(connection, LIVENESS_SOFTWARE).await.is_some_and(|names| names.contains(&address))
 }
 
-/// Returns whether the broker lists the feature `name` for this client software.
-async fn has_feature(connection: &Connection, software: &str, name: &str) -> bool {
+/// Returns the features that the broker lists for this client software.
+async fn features(connection: &Connection, software: &str) -> Option<BTreeSet<String>> {
     let request = ApiVersionsRequest {
         client_software_name: software.to_owned(),
         client_software_version: "1".to_owned(),
         ..Default::default()
     };
-    let response = connection.call(&request).await;
-    response.is_ok_and(|response| response.supported_features.iter().any(|feature| feature.name == name))
+    let response = connection.call(&request).await.ok()?;
+    Some(response.supported_features.into_iter().map(|feature| feature.name).collect())
+}
+
+/// Asks each of the other active brokers for its replication peers. A task returns a broker with the features that name them, or nothing
+/// if it has not responded in time.
+pub(super) fn query_peers(
+    replicas: &Arc<ReplicaManager>,
+    except: Option<i32>,
+) -> JoinSet<Option<(i32, BTreeSet<String>)>> {
+    let (image, mut queries) = (replicas.image(), JoinSet::new());
+    for other in image
+        .brokers
+        .values()
+        .filter(|it| it.is_active() && Some(it.id) != except && it.id != replicas.node_id())
+    {
+        let (replicas, other) = (replicas.clone(), other.id);
+        let query = async move {
+            let connection = connect(&replicas, other, "controller", "peers").await.ok()?;
+            Some((other, features(&connection, PEERS_SOFTWARE).await?))
+        };
+        queries.spawn(async { timeout(PEERS_TIMEOUT, query).await.ok()? });
+    }
+    queries
 }
 
 /// Returns a broker that has an open replication connection with broker `id`, unless `id` has no leadership left to lose.
@@ -187,16 +210,11 @@ async fn find_replication_peer(replicas: &Arc<ReplicaManager>, id: i32) -> Optio
     if replication_peers(replicas).contains(&id) {
         return Some(own);
     }
-    let mut queries = JoinSet::new();
-    for other in image.brokers.values().filter(|it| it.is_active() && it.id != id && it.id != own) {
-        let (replicas, other) = (replicas.clone(), other.id);
-        queries.spawn(timeout(PEERS_TIMEOUT, async move {
-            let connection = connect(&replicas, other, "controller", "peers").await.ok()?;
-            has_feature(&connection, PEERS_SOFTWARE, &peer_feature(id)).await.then_some(other)
-        }));
-    }
+    let mut queries = query_peers(replicas, Some(id));
     while let Some(outcome) = queries.join_next().await {
-        if let Ok(Ok(Some(peer))) = outcome {
+        if let Ok(Some((peer, features))) = outcome
+            && features.contains(&peer_feature(id))
+        {
             return Some(peer);
         }
     }
@@ -204,13 +222,13 @@ async fn find_replication_peer(replicas: &Arc<ReplicaManager>, id: i32) -> Optio
 }
 
 /// Returns the brokers with which this node has an open replication connection that was used within a session timeout.
-pub(crate) fn replication_peers(replicas: &ReplicaManager) -> BTreeSet<i32> {
+pub(super) fn replication_peers(replicas: &ReplicaManager) -> BTreeSet<i32> {
     let (brokers, session_ms) = (replicas.brokers(), replicas.static_config().broker.session_timeout_ms);
     brokers.links.peers(brokers.now_ms() - i64::from(session_ms))
 }
 
 /// Returns the name of the feature with which a broker lists one of those.
-pub(crate) fn peer_feature(id: i32) -> String {
+pub(super) fn peer_feature(id: i32) -> String {
     format!("ottla.replication.peer={id}")
 }
 

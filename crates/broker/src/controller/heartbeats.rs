@@ -9,7 +9,7 @@ use ottla_controller::{
     BrokerLifecycle, DirState, LifecycleEnd, LifecycleHost, LifecycleRequest, LifecycleResponse,
     LifecycleSettings, LifecycleStep,
 };
-use ottla_metadata::{Image, features};
+use ottla_metadata::{Image, features, image};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::Listener;
 use parking_lot::Mutex;
@@ -25,6 +25,8 @@ use crate::storage::dirs::Dir;
 
 /// The longest that the task sleeps.
 const MAX_SLEEP_MS: i64 = 3_600_000;
+/// The leader lease under default settings. Two heartbeats are sent in this time.
+const SHORT_LEASE_MS: i16 = 1_500;
 
 /// The broker's lifecycle, and the means to wait for it.
 pub(super) struct Heartbeats {
@@ -93,6 +95,9 @@ impl Heartbeats {
             (channel.leading(), channel.breaks(), replicas.image_changes());
         let mut in_flight = None;
         while replicas.lifecycle().phase() < Phase::Stopping {
+            if let Some(controller) = leading.borrow().leader {
+                replicas.brokers().pins.set_registration(registration_for_pins(replicas, controller));
+            }
             let Some(step) = self.update(|lifecycle, now_ms, broker| lifecycle.poll(now_ms, broker)) else {
                 return;
             };
@@ -125,6 +130,7 @@ impl Heartbeats {
                 () = tokio::time::sleep(Duration::from_millis(sleep_ms.unsigned_abs())) => None,
                 Ok(()) = images.changed() => None,
                 () = self.changed.notified() => None,
+                () = replicas.brokers().pins.added.notified() => None,
             };
             if let Some((id, response)) = responded {
                 in_flight = None;
@@ -150,8 +156,26 @@ fn settings(replicas: &ReplicaManager) -> LifecycleSettings {
     settings.session_timeout_ms = i64::from(config.broker.session_timeout_ms).max(0);
     settings.registration_timeout_ms = config.broker.registration_timeout_ms.into();
     settings.dir_failure_timeout_ms = config.broker.log_dir_failure_timeout_ms.max(1);
+    settings.short_lease_ms = short_lease_ms(replicas);
     settings.unregisters_previous = config.quorum.early_fencing;
     settings
+}
+
+fn short_lease_ms(replicas: &ReplicaManager) -> Option<i16> {
+    replicas.static_config().quorum.fences_silent_brokers.then_some(SHORT_LEASE_MS)
+}
+
+/// Returns this broker's registration, unless this controller cannot replace it early.
+fn registration_for_pins(replicas: &ReplicaManager, controller: i32) -> Option<Arc<image::Broker>> {
+    let image = replicas.image();
+    let is_ottla = image
+        .controllers
+        .get(&controller)
+        .is_none_or(|it| it.features.contains_key(features::LOG_COMPARISON));
+    image
+        .broker(replicas.node_id())
+        .filter(|own| is_ottla && features::short_lease_ms(&image, own).is_some())
+        .cloned()
 }
 
 async fn send(
@@ -212,6 +236,15 @@ impl LifecycleHost for Broker<'_> {
         !active_peers(self.replicas).is_empty()
     }
 
+    fn pins(&self) -> usize {
+        self.replicas.brokers().pins.needed()
+    }
+
+    fn peer_silence_ms(&self) -> Option<i64> {
+        let brokers = self.replicas.brokers();
+        brokers.links.last_silence_ms(brokers.now_ms())
+    }
+
     fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool {
         self.replicas.partitions().by_id(topic_id, index).is_some_and(|it| it.has_unreplicated_acks())
     }
@@ -251,6 +284,8 @@ fn registration_request(replicas: &ReplicaManager) -> BrokerRegistrationRequest 
         features: [
             features::registered_by(replicas.dynamic_config().offer()),
             vec![features::static_min_isr(replicas.static_config().topic_defaults.min_insync_replicas)],
+            short_lease_ms(replicas).map(features::short_lease).into_iter().collect(),
+            replicas.brokers().pins.features(),
         ]
         .concat(),
         rack: config.rack.clone(),

@@ -41,6 +41,7 @@ mod reachability;
 pub(crate) mod recorded_deletions;
 mod request;
 mod rivals;
+pub(crate) mod silent_brokers;
 pub(crate) mod stalled_disks;
 mod start;
 #[cfg(feature = "schema-registry")]

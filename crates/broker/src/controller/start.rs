@@ -243,6 +243,11 @@ pub(super) fn settings(config: &NodeConfig, cluster_id: &str) -> Settings {
         static_unclean_leader_election: config.topic_defaults.unclean_leader_election,
         delete_topic_enable: config.topics.delete_enabled,
         early_fencing: config.quorum.early_fencing,
+        stale_grant_ms: config
+            .metadata
+            .idle_interval_ms
+            .filter(|_| config.quorum.fences_silent_brokers)
+            .map(i64::from),
         ..Settings::new(config.node_id, cluster_id)
     }
 }

@@ -8,8 +8,8 @@ use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
 use super::envelope::is_forwardable;
 use crate::controller::broker_liveness::{
     CONTACT_PENDING_FEATURE, CONTACT_SOFTWARE, LIVENESS_SOFTWARE, PEERS_SOFTWARE, client_address_feature,
-    peer_feature, replication_peers,
 };
+use crate::controller::silent_brokers::peer_features;
 use crate::reply::{CloseReason, Outcome, ReplyTo};
 use crate::request::Call;
 
@@ -64,9 +64,7 @@ fn liveness_features(call: &Call<'_>, request: &ApiVersionsRequestView<'_>) -> V
     let is_pending = |id: &str| id.parse().is_ok_and(|id| services.controller().is_contact_pending(id));
     match request.client_software_name {
         LIVENESS_SOFTWARE => vec![client_address_feature(call.context.address)],
-        PEERS_SOFTWARE if may_be_controller(call) => {
-            replication_peers(&services.replicas).into_iter().map(peer_feature).collect()
-        }
+        PEERS_SOFTWARE if may_be_controller(call) => peer_features(&services.replicas).collect(),
         // Only for local clients, because ApiVersions needs no authentication.
         CONTACT_SOFTWARE
             if call.context.listener == Listener::Controller

@@ -11,7 +11,7 @@ use ottla_quota::connections::{self, ConnectionQuotas};
 use crate::audit::AuditLog;
 use crate::config::connections::OutboundSecurity;
 use crate::config::dynamic::DynamicConfig;
-use crate::controller::{alter_partition, broker_liveness, expired_tokens, stalled_disks};
+use crate::controller::{alter_partition, broker_liveness, expired_tokens, silent_brokers, stalled_disks};
 use crate::coordinator::{
     GroupCoordinator, InterBrokerChannel, TransactionCoordinator, TransactionMarkerWriter,
 };
@@ -152,6 +152,7 @@ fn coordinators(services: &Services) -> Coordinators {
 pub(super) fn run_node(services: &Arc<Services>) {
     let (lifecycle, controller) = (&services.lifecycle, services.controller());
     supervise::spawn(lifecycle, "broker liveness watch", broker_liveness::run(controller.clone()));
+    supervise::spawn(lifecycle, "silent broker watch", silent_brokers::run(controller.clone()));
     supervise::spawn(lifecycle, "key store watch", services.watch_stores(services.secured.clone()));
     supervise::spawn(lifecycle, "inter-broker channel", services.inter_broker.clone().run());
     supervise::spawn(lifecycle, "audit writer", crate::audit_writer::run(services.clone()));

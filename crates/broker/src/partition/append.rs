@@ -105,6 +105,9 @@ impl Partition {
             if state.dir.is_full() && !crate::metadata::topic_names::is_needed_to_free_space(&self.topic) {
                 return Err(AppendRejection::Full(state.dir.disk_full_message()));
             }
+            if acks == 0 {
+                self.pin();
+            }
             // Each retry of an append that times out would add a duplicate.
             if acks == 1 && self.has_lease_timeout.load(Ordering::Relaxed) {
                 let admitted = self.call(&mut state, |replica, host| replica.admit_unreplicated(host));

@@ -24,6 +24,7 @@ use crate::metadata::deletions::RecordedDeletions;
 use crate::partition::controller_contact::ControllerContact;
 use crate::partition::fetch_queue::FetchQueue;
 use crate::partition::log_start::LogStartQueues;
+use crate::partition::pins::Pins;
 use crate::partition::repair::Repairs;
 use crate::partition::replication_links::ReplicationLinks;
 use crate::partition::tier::RemoteTier;
@@ -69,6 +70,7 @@ pub(crate) struct BrokerRegistry {
     pub(crate) fetch_queue: FetchQueue,
     /// The open connections to leaders and from followers.
     pub(crate) links: ReplicationLinks,
+    pub(crate) pins: Pins,
     /// The partitions whose DeleteRecords waits for a checkpoint.
     pub(crate) log_starts: Arc<LogStartQueues>,
     /// The leader and follower replication quotas.
@@ -135,6 +137,7 @@ impl BrokerRegistry {
             proposed: Notify::new(),
             fetch_queue: FetchQueue::default(),
             links: ReplicationLinks::default(),
+            pins: Pins::default(),
             log_starts: Arc::default(),
             leader_quota: Throttle::new(windows.0, windows.1),
             follower_quota: Throttle::new(windows.0, windows.1),

@@ -20,6 +20,7 @@ mod import;
 mod log_start;
 mod maintenance;
 mod open;
+mod pins;
 mod queued_append;
 mod read;
 mod relocate;
@@ -90,6 +91,8 @@ pub(crate) struct Partition {
     pending_resignations: AtomicU32,
     /// Whether an `acks=1` produce has timed out without the lease. Further ones are then checked before they are appended.
     has_lease_timeout: AtomicBool,
+    /// Whether its topic is known to be [pinned](pins).
+    is_pinned: AtomicBool,
     /// Orders the [`QueuedAppend`]s, so that the partition takes one thread of its directory at most.
     write_queue: Mutex<WriteQueue<Arc<tokio::sync::Notify>>>,
     waiters: Waiters,

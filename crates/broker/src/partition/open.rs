@@ -137,6 +137,7 @@ impl Partition {
             }),
             pending_resignations: AtomicU32::new(0),
             has_lease_timeout: false.into(),
+            is_pinned: false.into(),
             write_queue: Mutex::default(),
             waiters: Waiters::default(),
             schema_validation,

@@ -241,7 +241,8 @@ impl Partition {
         // `has_unreplicated_acks` sees everything that it covered.
         let mut summary = self.summary.lock();
         let is_leader = matches!(summary.role, Role::Leader { epoch, .. } if epoch == leader_epoch);
-        let acknowledges = is_leader && self.has_lease() && !self.has_pending_resignation();
+        let is_safe = || self.pin() || self.io.load().is_lease_waived();
+        let acknowledges = is_leader && is_safe() && self.has_lease() && !self.has_pending_resignation();
         if acknowledges {
             summary.acknowledged_end = summary.acknowledged_end.max(end);
         }

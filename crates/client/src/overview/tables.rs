@@ -40,7 +40,9 @@ impl Tables {
         }
         all.tables.iter().for_each(|table| _ = all.unknown.remove(&table.topic));
         // A deposed writer may still report its table.
-        all.tables.sort_unstable_by(|one, other| (&one.topic, other.complete_ms).cmp(&(&other.topic, one.complete_ms)));
+        all.tables.sort_unstable_by(|one, other| {
+            (&one.topic, other.complete_ms).cmp(&(&other.topic, one.complete_ms))
+        });
         all.tables.dedup_by(|later, first| later.topic == first.topic);
         if has_report { Ok(all) } else { Err(format!("no broker reports its tables: {}", all.why())) }
     }
@@ -48,7 +50,8 @@ impl Tables {
     /// Returns the possible reasons why a table is unknown.
     pub fn why(&self) -> String {
         if self.problems.is_empty() {
-            "its partition of __ottla_tables has no leader, or one that is not a broker of this release".to_owned()
+            "its partition of __ottla_tables has no leader, or one that is not a broker of this release"
+                .to_owned()
         } else {
             self.problems.iter().cloned().collect::<Vec<_>>().join("; ")
         }

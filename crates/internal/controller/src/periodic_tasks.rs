@@ -64,6 +64,11 @@ impl PeriodicTasks {
         self.0.iter().map(|task| task.due_ms).min().unwrap_or(i64::MAX)
     }
 
+    /// Returns the index of the task that appends NoOpRecords.
+    pub(crate) fn no_op(&self) -> Option<usize> {
+        self.0.iter().position(|task| matches!(task.kind, TaskKind::NoOp))
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.0.len()
     }

@@ -26,6 +26,8 @@ use crate::{Effect, MetadataBatch, NotCommitted, Periods, QuorumEvent};
 /// Upper bounds on the framing overhead of a batch and of a record.
 const BATCH_OVERHEAD: usize = 61;
 const RECORD_OVERHEAD: usize = 32;
+/// Stands for the epoch of the last batch, before the first one and after a snapshot.
+const NO_EPOCH: i32 = -1;
 
 /// The context for deciding one request on the active controller.
 pub struct DecisionContext<'a> {
@@ -68,6 +70,10 @@ pub struct QuorumController<A> {
     next_offset: i64,
     /// Offset of the last committed batch.
     committed: i64,
+    /// The epoch of that batch, and when it arrived.
+    last_commit: (i32, i64),
+    /// When the last batch of an earlier epoch arrived.
+    earlier_commit_ms: Option<i64>,
     unclean_elections: u64,
     waiting: VecDeque<Appended<A>>,
     effects: VecDeque<Effect<A>>,
@@ -90,6 +96,8 @@ impl<A> QuorumController<A> {
             epoch: -1,
             next_offset: 0,
             committed: -1,
+            last_commit: (NO_EPOCH, 0),
+            earlier_commit_ms: None,
             unclean_elections: 0,
             waiting: VecDeque::new(),
             effects: VecDeque::new(),
@@ -124,8 +132,15 @@ impl<A> QuorumController<A> {
     /// Handles an event from the quorum.
     pub fn handle(&mut self, event: &QuorumEvent, now_ms: i64) {
         match event {
-            QuorumEvent::Committed(batch) => self.committed(batch),
+            QuorumEvent::Committed(batch) => {
+                let (epoch, at_ms) = std::mem::replace(&mut self.last_commit, (batch.epoch, now_ms));
+                if epoch != batch.epoch {
+                    self.earlier_commit_ms = (epoch != NO_EPOCH).then_some(at_ms);
+                }
+                self.committed(batch);
+            }
             QuorumEvent::Snapshot(image) => {
+                self.last_commit.0 = NO_EPOCH;
                 self.committed = image.provenance.offset;
                 self.controller.load_snapshot(image.clone());
             }
@@ -137,6 +152,10 @@ impl<A> QuorumController<A> {
 
     /// Returns the context for a decision, or `None` on a standby. Pass the decision to [`Self::append`].
     pub fn begin_decision(&mut self, now_ms: i64) -> Option<DecisionContext<'_>> {
+        // After a pause, this controller may have a successor. The record holds back every response until that is known.
+        if let Some(task) = self.periodic_tasks.no_op() {
+            self.run_task(task, now_ms);
+        }
         (self.controller.is_active() || mutant::is("standby-answers")).then_some(DecisionContext {
             controller: &mut self.controller,
             random: &mut self.random,
@@ -281,6 +300,9 @@ impl<A> QuorumController<A> {
             self.id(),
             self.next_offset
         );
+        if let Some(since_ms) = self.earlier_commit_ms.filter(|_| self.last_commit.0 == epoch) {
+            self.controller.inherit_leases(since_ms);
+        }
         self.periodic_tasks.begin(now_ms);
         if first.records.is_empty() {
             return self.effects.push_back(Effect::Active(Some(epoch)));
@@ -323,11 +345,13 @@ impl<A> QuorumController<A> {
 
     /// Runs the periodic tasks that are due.
     pub fn handle_timeout(&mut self, now_ms: i64) {
-        for at in 0..self.periodic_tasks.count() {
-            if let Some(decision) = self.periodic_tasks.decide(at, &mut self.controller, now_ms) {
-                // No request waits for it, and the task runs again if its batch was too large.
-                let _ = self.propose(&decision.records, decision.atomic);
-            }
+        (0..self.periodic_tasks.count()).for_each(|task| self.run_task(task, now_ms));
+    }
+
+    fn run_task(&mut self, task: usize, now_ms: i64) {
+        if let Some(decision) = self.periodic_tasks.decide(task, &mut self.controller, now_ms) {
+            // No request waits for it, and the task runs again if its batch was too large.
+            let _ = self.propose(&decision.records, decision.atomic);
         }
     }
 

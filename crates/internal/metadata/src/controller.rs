@@ -340,7 +340,32 @@ impl Controller {
     /// and disappears from Metadata responses, only when its session expires.
     pub fn fence_lost_broker(&mut self, id: i32, epoch: i64) -> Decision<bool> {
         let (view, sessions, _) = self.active();
-        view.fence_lost_broker(sessions, id, epoch)
+        view.fence_lost_broker(sessions, id, epoch, false)
+    }
+
+    /// Active: notes a time by which this node had every record of the earlier controllers. Their leases count from then, instead
+    /// of from the activation.
+    pub fn inherit_leases(&mut self, since_ms: i64) {
+        self.active().1.inherited_ms = since_ms;
+    }
+
+    /// Active: returns the ID and epoch of each broker that may be replaced if it stays silent, and the time from which it may.
+    pub fn lease_ends(&mut self) -> Vec<(i32, i64, i64)> {
+        let (view, sessions, _) = self.active();
+        view.image
+            .brokers
+            .values()
+            .filter_map(|it| Some((it.id, it.epoch, view.lease_end_ms(sessions, it)?)))
+            .collect()
+    }
+
+    /// Active: treats a silent broker as [lost](Controller::fence_lost_broker), unless it may still have a lease.
+    pub fn fence_silent_broker(&mut self, id: i32, epoch: i64, now_ms: i64) -> Decision<bool> {
+        let (view, sessions, _) = self.active();
+        match view.image.broker(id).and_then(|broker| view.lease_end_ms(sessions, broker)) {
+            Some(end_ms) if end_ms <= now_ms => view.fence_lost_broker(sessions, id, epoch, true),
+            _ => Decision::read(false),
+        }
     }
 
     /// Active: handles AlterPartition, which may also be a [report of log ends](crate::decide::log_end_report).

@@ -18,6 +18,12 @@ pub const IMPORT_LEVELS: LevelRange = LevelRange { min: 0, max: 1 };
 pub const LOG_COMPARISON: &str = "ottla.log.comparison";
 /// A broker registers the `min.insync.replicas` of its file as the highest level of this feature, which is never finalized.
 pub const STATIC_MIN_ISR: &str = "ottla.min.insync.replicas";
+/// A broker that may be replaced soon after it falls silent registers the length of its leader lease, in milliseconds, as the highest
+/// level of this feature, which is never finalized.
+pub const SHORT_LEASE: &str = "ottla.lease.ms";
+/// The start of the features with which such a broker keeps the leaderships of a topic for its whole session. The topic's ID follows,
+/// or `*` for all topics.
+const PIN: &str = "ottla.pinned=";
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
@@ -334,8 +340,48 @@ pub fn registered_by(offer: FeatureSet) -> Vec<broker_registration_request::Feat
 
 /// Returns [`STATIC_MIN_ISR`] in the form of a BrokerRegistration request.
 pub fn static_min_isr(value: i32) -> broker_registration_request::Feature {
+    setting(STATIC_MIN_ISR, value)
+}
+
+/// Returns [`SHORT_LEASE`] in the form of a BrokerRegistration request.
+pub fn short_lease(lease_ms: i16) -> broker_registration_request::Feature {
+    setting(SHORT_LEASE, lease_ms.into())
+}
+
+/// Returns the lease of a broker that may be replaced soon after it falls silent.
+pub fn short_lease_ms(image: &crate::Image, broker: &crate::image::Broker) -> Option<i16> {
+    // At older versions, a broker does not change its registration.
+    broker
+        .features
+        .get(SHORT_LEASE)
+        .filter(|_| image.metadata_version().has_directories())
+        .map(|levels| levels.max)
+}
+
+/// Returns the feature that pins a topic, or all topics, in the form of a BrokerRegistration request.
+pub fn pin(topic: Option<uuid::Uuid>) -> broker_registration_request::Feature {
+    setting(
+        &format!(
+            "{PIN}{}",
+            topic.map_or("*".to_owned(), |id| ottla_base::uuid_text::encode(&id).to_string())
+        ),
+        1,
+    )
+}
+
+/// Returns whether a broker has [pinned](pin) a topic.
+pub fn is_pinned(broker: &crate::image::Broker, topic: uuid::Uuid) -> bool {
+    [None, Some(topic)].into_iter().any(|topic| broker.features.contains_key(&pin(topic).name))
+}
+
+/// Returns whether a feature is a [pin].
+pub(crate) fn is_pin(name: &str) -> bool {
+    name.starts_with(PIN)
+}
+
+fn setting(name: &str, value: i32) -> broker_registration_request::Feature {
     broker_registration_request::Feature {
-        name: STATIC_MIN_ISR.to_owned(),
+        name: name.to_owned(),
         min_supported_version: 0,
         max_supported_version: value.try_into().unwrap_or(i16::MAX),
     }

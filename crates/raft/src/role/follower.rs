@@ -80,6 +80,21 @@ impl Node {
         self.drive(now);
     }
 
+    /// Postpones the election a little when a leader falls silent, and returns whether it did. Its followers had their last
+    /// response at the same moment, so they would split the vote.
+    fn stagger_election(&mut self, now: Millis) -> bool {
+        let leader = match &self.role {
+            Role::Follower(role) if role.has_fetched && self.config.early_election => role.leader,
+            _ => return false,
+        };
+        let wait = self.early_election_delay(Some(leader));
+        if let Role::Follower(role) = &mut self.role {
+            role.has_fetched = false;
+            role.fetch_until = now + wait;
+        }
+        true
+    }
+
     /// Returns this voter's delay before an early election, which lets lower ids (except `gone`) go first.
     pub(crate) fn early_election_delay(&mut self, gone: Option<i32>) -> Millis {
         let own = self.config.node_id;
@@ -101,7 +116,9 @@ impl Node {
             };
         }
         if now >= fetch_until {
-            self.become_prospective(now);
+            if !self.stagger_election(now) {
+                self.become_prospective(now);
+            }
             return now;
         }
         let wake = match self.update_request() {

@@ -110,6 +110,11 @@ pub const MUTANTS: &[Mutant] = &[
         200,
     ),
     in_cluster(
+        "silent-broker-keeps-lease",
+        "controller: a silent broker is replaced before its lease has ended",
+        400,
+    ),
+    in_cluster(
         "lease-outlives-offer",
         "controller: acks=1 is acknowledged at once after the leadership was offered",
         2000,

@@ -13,7 +13,7 @@ keys! {
     String "broker.rack" = null, Any, Medium, ReadOnly, Served,
         "Rack or zone of this broker. A partition's replicas are spread across racks.";
     Int "broker.session.timeout.ms" = "9000", Any, Medium, ReadOnly, Served,
-        "A broker that sends no heartbeat for this many ms is fenced and loses its partition leaderships.";
+        "A broker that sends no heartbeat for this many ms is fenced and loses its partition leaderships. Unless this is set, a silent Ottla broker loses them after 2 s (ottla.early.fencing.enable).";
     List "config.providers" = "", ANY_LIST, Low, ClusterWide, Served,
         "Names of providers that resolve ${provider:path:key} in values.";
     Boolean "controlled.shutdown.enable" = "true", Any, Medium, ReadOnly, Served,

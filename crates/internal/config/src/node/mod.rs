@@ -196,6 +196,8 @@ pub struct Quorum {
     pub early_election: bool,
     /// `ottla.early.fencing.enable`
     pub early_fencing: bool,
+    /// Whether early fencing also applies to silent brokers. It does unless `broker.session.timeout.ms` is set.
+    pub fences_silent_brokers: bool,
     /// `ottla.voter.change.enable`
     pub voter_change: bool,
 }

@@ -2,7 +2,8 @@
 //!
 //! Without it, records that only this broker has may be truncated, so `acks=1` waits for the ISR. That wait must not turn an outage
 //! of the controllers into one of the brokers. The lease is therefore waived once the heartbeats get no response, and the broker
-//! then acknowledges as Apache Kafka does.
+//! then acknowledges as Apache Kafka does. A broker with a short lease that has also lost contact with another broker may have been
+//! replaced already, so it waits for as long as Apache Kafka would have left it the leader.
 
 use ottla_base::mutant;
 use uuid::Uuid;
@@ -51,6 +52,11 @@ impl Lease {
         self.withheld.extend(&dirs);
         self.requested = Some((now_ms, dirs));
         self.unanswered_since_ms.get_or_insert(now_ms);
+    }
+
+    /// Returns whether the heartbeats that have no response began before `at_ms`.
+    pub(super) fn was_unanswered_at(&self, at_ms: i64) -> bool {
+        self.unanswered_since_ms.is_some_and(|since_ms| since_ms <= at_ms)
     }
 
     /// Notes that no active controller has responded to that heartbeat, and waives the lease if none has for `patience_ms`.

@@ -44,6 +44,9 @@ pub struct LifecycleSettings {
     pub broker_id: i32,
     /// `broker.session.timeout.ms`
     pub session_timeout_ms: i64,
+    /// The length of the lease, if the broker registers it so that it is replaced soon after it falls silent. Otherwise the lease lasts half
+    /// a session.
+    pub short_lease_ms: Option<i16>,
     /// `initial.broker.registration.timeout.ms`. It limits only the registration; log recovery has no time limit.
     pub registration_timeout_ms: i64,
     /// `log.dir.failure.timeout.ms`
@@ -59,6 +62,7 @@ impl LifecycleSettings {
         LifecycleSettings {
             broker_id,
             session_timeout_ms: 9_000,
+            short_lease_ms: None,
             registration_timeout_ms: 60_000,
             dir_failure_timeout_ms: 30_000,
             unregisters_previous: false,
@@ -95,6 +99,12 @@ pub trait LifecycleHost {
 
     /// Returns whether another broker is neither fenced nor in controlled shutdown.
     fn has_active_peers(&self) -> bool;
+
+    /// Returns a number that grows whenever the registration needs another [pin](ottla_metadata::features::pin).
+    fn pins(&self) -> usize;
+
+    /// Returns the last time at which another broker was silent on a replication connection.
+    fn peer_silence_ms(&self) -> Option<i64>;
 
     /// Returns whether the broker has acknowledged records of a partition that are still above its high watermark.
     fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool;
@@ -181,6 +191,9 @@ pub struct BrokerLifecycle {
     /// Whether the broker has registered again to have its log directories recorded.
     has_resent_dirs: bool,
     is_fenced: bool,
+    /// The [pins](LifecycleHost::pins) that the controller has responded to, and those of the last request.
+    registered_pins: usize,
+    requested_pins: usize,
     /// Set while a controlled shutdown waits for the followers to fetch acknowledged records: the end of that wait.
     drains_until_ms: Option<i64>,
     last_id: u64,
@@ -211,6 +224,8 @@ impl BrokerLifecycle {
             is_dropped: false,
             has_resent_dirs: false,
             is_fenced: false,
+            registered_pins: 0,
+            requested_pins: 0,
             drains_until_ms: None,
             last_id: 0,
             is_in_flight: false,
@@ -360,6 +375,13 @@ impl BrokerLifecycle {
             Phase::Recovering => return LifecycleStep::Wait(i64::MAX),
             _ if self.is_in_flight => return LifecycleStep::Wait(i64::MAX),
             Phase::Leaving(leaving) => leaving.due_ms(self.responded_ms + self.pause_ms.unwrap_or(0), host),
+            // It alternates with the heartbeats, so that it cannot keep them from being sent.
+            Phase::Running
+                if self.requested_pins == self.registered_pins && host.pins() > self.registered_pins =>
+            {
+                self.requested_pins = host.pins();
+                return self.send(LifecycleRequest::Register(host.registration()), interval_ms);
+            }
             Phase::Running if std::mem::take(&mut self.is_offer_due) => {
                 let unwritable = ids_in(&self.reported, &[DirState::Unwritable]);
                 return match offers::request(host, self.settings.broker_id, &unwritable) {
@@ -427,15 +449,25 @@ impl BrokerLifecycle {
         host.heartbeat_interval_ms().min(limit_ms).min(self.lease_ms() / 2).max(1)
     }
 
-    /// Half a session. The other half covers a deposed controller that still responds, while its successor's session runs.
+    /// The other half of a session covers a deposed controller that still responds, while its successor's session runs.
     fn lease_ms(&self) -> i64 {
-        self.settings.session_timeout_ms / 2
+        self.settings.short_lease_ms.map_or(self.settings.session_timeout_ms / 2, i64::from)
     }
 
-    /// Notes a request that no active controller has responded to. If the heartbeats simply stop getting responses, the lease is
+    /// Notes a request that no active controller has responded to. If the heartbeats simply stop getting responses, a long lease is
     /// waived before it expires. If their connection breaks, a proxy has one heartbeat interval to restart.
     fn controller_unreachable(&mut self, now_ms: i64, host: &impl LifecycleHost) {
-        self.lease.unanswered(now_ms, host.heartbeat_interval_ms().min(self.lease_ms() / 2));
+        let session_ms = self.settings.session_timeout_ms;
+        let usual_ms = host.heartbeat_interval_ms().min(session_ms / 4);
+        let patience_ms = match self.settings.short_lease_ms {
+            None => usual_ms,
+            Some(_) if host.peer_silence_ms().is_some_and(|at_ms| self.lease.was_unanswered_at(at_ms)) => {
+                session_ms
+            }
+            // The silence of a peer takes that long to show.
+            Some(lease_ms) => usual_ms.max(lease_ms.into()),
+        };
+        self.lease.unanswered(now_ms, patience_ms);
     }
 
     fn heartbeat(
@@ -480,7 +512,23 @@ impl BrokerLifecycle {
             return;
         }
         (self.is_in_flight, self.responded_ms, self.pause_ms) = (false, now_ms, None);
+        match &response {
+            LifecycleResponse::Register(it) if it.error_code == 0 => {
+                self.registered_pins = self.requested_pins
+            }
+            LifecycleResponse::Heartbeat(_) => self.requested_pins = self.registered_pins,
+            _ => {}
+        }
         match response {
+            // The pause lets the image show the new registration, without which the heartbeat would end the lease.
+            LifecycleResponse::Register(it)
+                if it.error_code == 0
+                    && it.broker_epoch == self.epoch
+                    && self.has_joined
+                    && !self.is_dropped =>
+            {
+                self.pause_ms = Some(FAST_INTERVAL_MS);
+            }
             LifecycleResponse::Register(response) if response.error_code == 0 => {
                 self.registered(response.broker_epoch);
             }

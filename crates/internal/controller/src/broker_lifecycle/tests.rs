@@ -12,6 +12,8 @@ struct Host {
     image: Image,
     states: [DirState; 2],
     has_unreplicated_acks: bool,
+    peer_silence_ms: Option<i64>,
+    pins: usize,
 }
 
 impl LifecycleHost for Host {
@@ -33,6 +35,14 @@ impl LifecycleHost for Host {
 
     fn has_active_peers(&self) -> bool {
         true
+    }
+
+    fn pins(&self) -> usize {
+        self.pins
+    }
+
+    fn peer_silence_ms(&self) -> Option<i64> {
+        self.peer_silence_ms
     }
 
     fn has_unreplicated_acks(&self, _: Uuid, _: i32) -> bool {
@@ -82,6 +92,8 @@ impl Broker {
             image: delta.after().clone(),
             states: [DirState::Online; 2],
             has_unreplicated_acks: false,
+            peer_silence_ms: None,
+            pins: 0,
         };
         Broker { lifecycle: BrokerLifecycle::new(LifecycleSettings::new(1), 0), host, now_ms: 0 }
     }
@@ -356,4 +368,35 @@ fn the_last_member_of_the_isr_waits_for_an_eligible_leader_replica() {
         broker.lifecycle.begin_shutdown(broker.now_ms);
         assert_eq!(broker.heartbeat(true).want_shut_down, !waits);
     }
+}
+
+#[test]
+fn a_broker_that_may_be_cut_off_waives_a_short_lease_only_after_a_session() {
+    let waived_after_ms = |silence_ms: i64| {
+        let mut broker = Broker::starting();
+        broker.lifecycle.settings.short_lease_ms = Some(1_500);
+        broker.register(ErrorCode::None);
+        broker.heartbeat(true);
+        let start_ms = broker.now_ms;
+        assert_eq!(broker.lifecycle.lease_until_ms(DIRS[0]), start_ms + 1_500);
+        broker.host.peer_silence_ms = Some(start_ms + silence_ms);
+        while !broker.lifecycle.is_lease_waived(DIRS[0]) {
+            broker.time_out();
+        }
+        broker.now_ms - start_ms
+    };
+    assert_eq!(waived_after_ms(-1), 2_750, "only the controllers are silent");
+    assert!((9_750..12_000).contains(&waived_after_ms(1_000)));
+}
+
+#[test]
+fn a_pin_is_registered_until_that_succeeds_and_heartbeats_go_on() {
+    let mut broker = Broker::running();
+    broker.host.pins = 1;
+    broker.register(ErrorCode::UnknownServerError);
+    broker.heartbeat(true);
+    broker.register(ErrorCode::None);
+    broker.heartbeat(true);
+    broker.heartbeat(true);
+    assert_eq!(broker.leases(), [true, true]);
 }

@@ -2,6 +2,7 @@
 //!
 //! The input is a [`Layout`]. A plan is the target assignment, in the order of [`Layout::partitions`].
 
+mod choices;
 pub mod continuous;
 mod disks;
 mod evacuate;

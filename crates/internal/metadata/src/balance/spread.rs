@@ -5,11 +5,12 @@
 //! 3. Reorder the replica lists to equalize the preferred leaders.
 
 use std::cmp::Reverse;
-use std::collections::btree_map::Entry;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_base::sort::{CollectBTree, StableSort};
 
+use super::choices::Choices;
 use super::disks::{Room, between};
 use super::{Broker, PartitionAssignment};
 
@@ -17,7 +18,7 @@ use super::{Broker, PartitionAssignment};
 #[derive(Default)]
 pub(super) struct Load {
     all: BTreeMap<i32, i64>,
-    of_topic: BTreeMap<(String, i32), i64>,
+    of_topic: BTreeMap<String, BTreeMap<i32, i64>>,
 }
 
 impl Load {
@@ -34,7 +35,7 @@ impl Load {
 
     pub(super) fn add(&mut self, topic: &str, broker: i32, by: i64) {
         *self.all.entry(broker).or_default() += by;
-        *self.of_topic.entry((topic.to_owned(), broker)).or_default() += by;
+        *self.of_topic.entry(topic.to_owned()).or_default().entry(broker).or_default() += by;
     }
 
     pub(super) fn of(&self, broker: i32) -> i64 {
@@ -42,11 +43,11 @@ impl Load {
     }
 
     pub(super) fn of_topic(&self, topic: &str, broker: i32) -> i64 {
-        self.of_topic.get(&(topic.to_owned(), broker)).copied().unwrap_or(0)
+        self.of_topic.get(topic).and_then(|counts| counts.get(&broker)).copied().unwrap_or(0)
     }
 
     /// Returns how many more of this topic `from` has than `to`.
-    fn surplus(&self, topic: &str, (from, to): (i32, i32)) -> i64 {
+    pub(super) fn surplus(&self, topic: &str, (from, to): (i32, i32)) -> i64 {
         self.of_topic(topic, from) - self.of_topic(topic, to)
     }
 }
@@ -96,46 +97,34 @@ pub(super) fn spread_replicas(
     let tolerance = limits.tolerance(&load, &ids);
     let accepts_replicas: BTreeSet<i32> =
         brokers.iter().filter(|broker| broker.accepts_replicas()).map(|broker| broker.id).collect_btree();
+    let usual = placed.iter().map(|partition| partition.bytes).sum::<u64>() / placed.len().max(1) as u64;
+    let mut choices = Choices::new(placed);
     for _ in 0..limits.changes {
         ids.stable_sort_by_key(|id| (load.of(*id), *id));
+        // Within the most imbalanced topic, prefer a follower to the leader, and then a partition of average size.
+        let rank = |(from, to): (i32, i32), partition: &PartitionAssignment| {
+            let fits = room.as_ref().is_none_or(|room| room.may_balance(from, to, partition.bytes));
+            (fits && partition.moved(from, to, brokers).is_some())
+                .then(|| (partition.replicas[0] == from, partition.bytes.abs_diff(usual)))
+        };
         // Move from the most loaded broker to the least loaded one that can take one of its replicas.
         let pairs = ids.iter().rev().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
         let found = pairs
             .take_while(|(from, _)| load.of(*from) - load.of(ids[0]) > tolerance)
             .filter(|(from, to)| load.of(*from) - load.of(*to) > tolerance && accepts_replicas.contains(to))
-            .find_map(|pair| Some((pair, best(placed, pair, &load, brokers, room.as_ref())?)));
-        let Some(((from, to), (at, replicas))) = found else { return };
+            .find_map(|pair| Some((pair, choices.best(pair, placed, &load, |it| rank(pair, it))?)));
+        let Some(((from, to), (at, _))) = found else { return };
         let partition = &mut placed[at];
-        partition.replicas = replicas;
+        choices.changed(at, partition.replicas.iter().chain([&to]));
+        partition.replicas =
+            partition.moved(from, to, brokers).expect("REBALANCE-2 the chosen replica can move");
         if let Some(room) = &mut room {
             room.take(to, partition.bytes);
+            choices.forget_ranks();
         }
         load.add(&partition.topic, from, -1);
         load.add(&partition.topic, to, 1);
     }
-}
-
-/// Picks the partition to move and returns its index and new replicas. Prefers, in this order, the most
-/// imbalanced topic, a follower over the leader, and a partition of average size.
-fn best(
-    placed: &[PartitionAssignment],
-    (from, to): (i32, i32),
-    load: &Load,
-    brokers: &[Broker],
-    room: Option<&Room>,
-) -> Option<(usize, Vec<i32>)> {
-    let usual = placed.iter().map(|partition| partition.bytes).sum::<u64>() / placed.len().max(1) as u64;
-    let may_move =
-        |(at, partition): (usize, &PartitionAssignment)| Some((at, partition.moved(from, to, brokers)?));
-    let fits = |(_, partition): &(usize, &PartitionAssignment)| {
-        room.is_none_or(|room| room.may_balance(from, to, partition.bytes))
-    };
-    placed.iter().enumerate().filter(fits).filter_map(may_move).max_by_key(|(at, _)| {
-        let partition = &placed[*at];
-        let is_follower = partition.replicas.first() != Some(&from);
-        let unusual = partition.bytes.abs_diff(usual);
-        (load.surplus(&partition.topic, (from, to)), is_follower, Reverse(unusual), Reverse(*at))
-    })
 }
 
 /// Reorders replicas until the preferred leader counts are within the limits, as far as the assignment
@@ -150,9 +139,12 @@ pub(super) fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignme
         }
     }
     let tolerance = limits.tolerance(&load, &ids);
+    let mut choices = Choices::new(placed);
     for _ in 0..limits.changes {
         ids.stable_sort_by_key(|id| (Reverse(load.of(*id)), *id));
-        let Some(path) = ids.iter().find_map(|from| path(placed, *from, &alive, &load, tolerance)) else {
+        let Some(path) =
+            ids.iter().find_map(|from| path(&mut choices, placed, *from, &alive, &load, tolerance))
+        else {
             return;
         };
         for (at, to) in path {
@@ -164,6 +156,7 @@ pub(super) fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignme
                 .expect("REBALANCE-1 the new leader is a replica");
             let from = partition.replicas[0];
             partition.replicas.swap(0, place);
+            choices.changed(at, &[from, to]);
             load.add(&partition.topic, from, -1);
             load.add(&partition.topic, to, 1);
         }
@@ -173,6 +166,7 @@ pub(super) fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignme
 /// Finds the shortest chain of leader changes from `from` to a broker with over `tolerance` fewer leaders.
 /// Each step is a partition index and its new leader.
 fn path(
+    choices: &mut Choices<()>,
     placed: &[PartitionAssignment],
     from: i32,
     alive: &BTreeSet<i32>,
@@ -194,19 +188,19 @@ fn path(
             return Some(steps);
         }
         let mut ways: Vec<(i64, i32, usize)> = Vec::new();
-        for (at, partition) in
-            placed.iter().enumerate().filter(|(_, p)| !p.is_pinned && p.replicas.first() == Some(&here))
-        {
-            for to in partition.replicas.iter().skip(1).filter(|to| alive.contains(to)) {
-                ways.push((-load.surplus(&partition.topic, (here, *to)), *to, at));
-            }
+        for to in alive.iter().filter(|to| !reached.contains_key(to)) {
+            let may_pass = |it: &PartitionAssignment| {
+                (!it.is_pinned && it.replicas.first() == Some(&here) && it.replicas.contains(to))
+                    .then_some(())
+            };
+            ways.extend(
+                choices.best((here, *to), placed, load, may_pass).map(|(at, surplus)| (-surplus, *to, at)),
+            );
         }
         ways.sort_unstable();
         for (_, to, at) in ways {
-            if let Entry::Vacant(new) = reached.entry(to) {
-                new.insert(Some((at, here)));
-                queue.push_back(to);
-            }
+            reached.insert(to, Some((at, here)));
+            queue.push_back(to);
         }
     }
     None

@@ -8,12 +8,14 @@ use ottla_protocol::messages::unregister_broker_request::UnregisterBrokerRequest
 use ottla_protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_protocol::metadata_records::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_protocol::metadata_records::partition_change_record::PartitionChangeRecord;
 use ottla_protocol::metadata_records::unregister_broker_record::UnregisterBrokerRecord;
 use uuid::Uuid;
 
 use super::configs::config_record;
 use super::elect::BrokerChange;
 use super::{ApiError, BrokerState, Decision, Record, Sessions, View};
+use crate::features;
 use crate::image::config::CORDONED_LOG_DIRS;
 use crate::image::{Broker, ConfigResource};
 
@@ -127,7 +129,16 @@ impl View<'_> {
     /// Until the session expires, the broker is marked as in controlled shutdown instead of fenced. It
     /// therefore stays in Metadata responses, on every node and across controller failovers, for as long as
     /// it would with Kafka.
-    pub fn fence_lost_broker(&self, sessions: &mut Sessions, id: i32, epoch: i64) -> Decision<bool> {
+    ///
+    /// If it `may_return`, it keeps the leaderships whose move can lose records: those of its [pinned](features::pin) topics, and those
+    /// without another replica in sync.
+    pub fn fence_lost_broker(
+        &self,
+        sessions: &mut Sessions,
+        id: i32,
+        epoch: i64,
+        may_return: bool,
+    ) -> Decision<bool> {
         let advertised = self.image.broker(id).filter(|broker| broker.epoch == epoch && !broker.fenced);
         // Marking the session as dead also lets a restarted broker register immediately.
         let Some(broker) = advertised.filter(|_| sessions.mark_dead(id, epoch)) else {
@@ -135,8 +146,31 @@ impl View<'_> {
         };
         let mut records = Vec::new();
         self.begin_shutdown(broker, &mut records);
+        let is_kept = |change: &PartitionChangeRecord| {
+            let partition = self
+                .image
+                .topics
+                .by_id(change.topic_id)
+                .and_then(|topic| topic.partitions.get(&change.partition_id));
+            partition.is_some_and(|it| {
+                it.leader == id && (it.isr.len() == 1 || features::is_pinned(broker, change.topic_id))
+            })
+        };
+        records.retain(|(record, _)| !matches!(record, MetadataRecord::PartitionChangeRecord(change) if may_return && is_kept(change)));
         sessions.fence(id);
         Decision::of(records, true)
+    }
+
+    /// Returns the time from which a broker has no leader lease, unless it sends another heartbeat. That is known only for
+    /// an active broker with a [short lease](features::SHORT_LEASE), in a quorum without Apache Kafka's controllers.
+    pub fn lease_end_ms(&self, sessions: &Sessions, broker: &Broker) -> Option<i64> {
+        let lease_ms = features::short_lease_ms(self.image, broker)
+            .filter(|_| broker.is_active() && self.can_compare_logs(&[]))?;
+        let silence_ms = i64::from(lease_ms) + self.settings.stale_grant_ms?;
+        Some(
+            sessions.heard_ms(broker.id)
+                + if mutant::is("silent-broker-keeps-lease") { 0 } else { silence_ms },
+        )
     }
 
     /// Handles UnregisterBroker. Unlike Apache Kafka, it also deletes the broker's cordon. Only the running broker could

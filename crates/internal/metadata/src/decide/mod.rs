@@ -176,6 +176,9 @@ pub struct Settings {
     /// `ottla.early.fencing.enable`: whether a restarted broker may register before the session of its
     /// previous incarnation expires, if that incarnation is known to be dead.
     pub early_fencing: bool,
+    /// How long a controller that has lost its majority may still grant leases: the interval of its NoOpRecords, for whose commit
+    /// every response waits. With `None`, a silent broker keeps its leaderships for its whole session.
+    pub stale_grant_ms: Option<i64>,
     /// The ids of the quorum's voters, if they are known.
     pub voters: Option<Vec<i32>>,
 }
@@ -194,6 +197,7 @@ impl Settings {
             delete_topic_enable: true,
             max_elections_per_pass: 1_000,
             early_fencing: true,
+            stale_grant_ms: None,
             voters: None,
         }
     }

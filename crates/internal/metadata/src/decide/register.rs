@@ -152,6 +152,13 @@ impl View<'_> {
                 record.fenced = known.fenced;
                 record.in_controlled_shutdown = known.in_controlled_shutdown;
                 record.broker_epoch = known.epoch;
+                // Heartbeats report the failed and cordoned directories, and a new pin must not undo that.
+                if !known.directories.is_empty()
+                    && request.features.iter().any(|it| crate::features::is_pin(&it.name))
+                {
+                    record.log_dirs = known.directories.to_vec();
+                    record.cordoned_log_dirs = known.to_record(version).0.cordoned_log_dirs;
+                }
             }
             known => {
                 // While the dead incarnation's session lasts, keep the broker visible to clients, as it would

@@ -47,12 +47,16 @@ struct Session {
     /// During a controlled shutdown, the metadata offset that all active brokers must reach before this one
     /// may stop.
     shutdown_offset: Option<i64>,
+    /// When this controller received its last heartbeat.
+    heard_ms: Option<i64>,
 }
 
 /// The volatile state of all brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sessions {
     timeout_ms: i64,
+    /// A time by which the earlier controllers had written their last committed record.
+    pub(crate) inherited_ms: i64,
     brokers: BTreeMap<i32, Session>,
     /// The last heartbeat time by broker id and epoch, so that a previous incarnation cannot keep the current
     /// one alive.
@@ -73,6 +77,7 @@ impl Sessions {
     pub fn begin(image: &Image, timeout_ms: i64, now_ms: i64) -> Sessions {
         let mut sessions = Sessions {
             timeout_ms,
+            inherited_ms: now_ms,
             brokers: BTreeMap::new(),
             contacts: BTreeMap::new(),
             suspect: BTreeSet::new(),
@@ -83,7 +88,7 @@ impl Sessions {
         for broker in image.brokers.values() {
             sessions.follow(broker);
             if !broker.fenced {
-                sessions.contact(broker.id, broker.epoch, now_ms);
+                sessions.contacts.insert((broker.id, broker.epoch), now_ms);
                 sessions.mark_suspect(broker.id, broker.epoch);
             }
         }
@@ -95,6 +100,14 @@ impl Sessions {
         self.contacts.insert((id, epoch), now_ms);
         self.suspect.remove(&(id, epoch));
         self.dead.remove(&(id, epoch));
+        if let Some(session) = self.brokers.get_mut(&id) {
+            session.heard_ms = Some(now_ms);
+        }
+    }
+
+    /// Returns the time from which a broker's silence counts.
+    pub(super) fn heard_ms(&self, id: i32) -> i64 {
+        self.brokers.get(&id).and_then(|session| session.heard_ms).unwrap_or(self.inherited_ms)
     }
 
     /// Marks an existing session as suspect.
@@ -177,7 +190,12 @@ impl Sessions {
             Some(session) if session.fenced != fenced => session.metadata_offset,
             _ => -1,
         };
-        self.brokers.entry(id).or_insert(Session { fenced, metadata_offset: -1, shutdown_offset: None });
+        self.brokers.entry(id).or_insert(Session {
+            fenced,
+            metadata_offset: -1,
+            shutdown_offset: None,
+            heard_ms: None,
+        });
         self.touch(id, fenced, offset);
     }
 

@@ -48,8 +48,14 @@ async fn get(call: Call, _: Empty) -> Result<TableList, ApiError> {
         Err(why) => return Ok(TableList { error: Some(why), ..TableList::default() }),
     };
     let now = now_ms();
-    let unknown = |topic: &String| TableRow { topic: topic.clone(), state: "unknown", problems: vec![found.why()], ..TableRow::default() };
-    let mut tables: Vec<TableRow> = found.unknown.iter().map(unknown).chain(found.tables.iter().map(|it| row(it, now))).collect();
+    let unknown = |topic: &String| TableRow {
+        topic: topic.clone(),
+        state: "unknown",
+        problems: vec![found.why()],
+        ..TableRow::default()
+    };
+    let mut tables: Vec<TableRow> =
+        found.unknown.iter().map(unknown).chain(found.tables.iter().map(|it| row(it, now))).collect();
     tables.sort_by_key(|table| (table.problems.is_empty(), Reverse(table.lag_ms)));
     let all = tables.len();
     tables.truncate(MAX_LISTED_TABLES);

@@ -56,7 +56,7 @@ pub(super) async fn replicas_of_topics(
     topics: &BTreeSet<&str>,
 ) -> Result<Assignment, Failure> {
     let replicas = existing_replicas(cluster, topics).await?;
-    match topics.iter().find(|topic| !replicas.keys().any(|at| *at.topic == ***topic)) {
+    match topics.iter().find(|topic| !replicas.contains_key(&TopicPartition::new(**topic, 0))) {
         Some(missing) => Err(unknown(format!("Topic {missing} not found."))),
         None => Ok(replicas),
     }

@@ -51,6 +51,7 @@ impl ConfigRules for AnyConfig {
 pub fn controller(id: i32, plan: &Plan, seed: u64) -> QuorumController<Reply> {
     let mut settings = Settings::new(id, "simulated");
     settings.session_timeout_ms = plan.session_ms;
+    settings.stale_grant_ms = PERIODS.no_op_ms;
     settings.static_min_insync_replicas = plan.min_isr as i32;
     settings.static_unclean_leader_election = plan.unclean;
     let mut levels = defaults(MetadataVersion::LATEST);

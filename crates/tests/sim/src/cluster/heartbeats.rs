@@ -46,6 +46,7 @@ pub struct Membership {
     /// The broker epoch before this process, if it ended cleanly.
     previous_epoch: i64,
     min_isr: i32,
+    short_lease_ms: Option<i16>,
     machine: BrokerLifecycle,
     pub shared: Rc<Shared>,
     /// The epoch of the registration; -1 before there is one.
@@ -64,11 +65,13 @@ impl Membership {
     pub fn new(plan: &Plan, node: usize, incarnation_id: Uuid, previous_epoch: i64, now: i64) -> Membership {
         let mut settings = LifecycleSettings::new(node as i32 + 1);
         settings.session_timeout_ms = plan.session_ms;
+        settings.short_lease_ms = plan.short_lease_ms;
         Membership {
             is_broker: plan.is_broker(node),
             incarnation_id,
             previous_epoch,
             min_isr: plan.min_isr as i32,
+            short_lease_ms: plan.short_lease_ms,
             machine: BrokerLifecycle::new(settings, now),
             shared: Rc::default(),
             epoch: -1,
@@ -98,6 +101,7 @@ struct Broker<'a> {
     incarnation_id: Uuid,
     previous_epoch: i64,
     min_isr: i32,
+    short_lease_ms: Option<i16>,
     image: &'a Image,
     partitions: &'a BTreeMap<Key, Partition>,
     dir: (Uuid, DirState),
@@ -115,7 +119,18 @@ impl LifecycleHost for Broker<'_> {
             cluster_id: "simulated".to_owned(),
             incarnation_id: self.incarnation_id,
             listeners: vec![Listener { name, host, port: 9092, security_protocol: 0 }],
-            features: [features::registered(), vec![features::static_min_isr(self.min_isr)]].concat(),
+            features: [
+                features::registered(),
+                vec![features::static_min_isr(self.min_isr)],
+                self.short_lease_ms.map(features::short_lease).into_iter().collect(),
+                // One broker keeps its leaderships when it is silent.
+                self.short_lease_ms
+                    .filter(|_| self.id == 2)
+                    .map(|_| features::pin(None))
+                    .into_iter()
+                    .collect(),
+            ]
+            .concat(),
             log_dirs: vec![self.dir.0],
             previous_broker_epoch: self.previous_epoch,
             ..BrokerRegistrationRequest::default()
@@ -132,6 +147,14 @@ impl LifecycleHost for Broker<'_> {
 
     fn has_active_peers(&self) -> bool {
         self.image.brokers.values().any(|other| other.id != self.id && other.is_active())
+    }
+
+    fn pins(&self) -> usize {
+        0
+    }
+
+    fn peer_silence_ms(&self) -> Option<i64> {
+        None
     }
 
     fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool {
@@ -151,10 +174,10 @@ impl Node {
         let state = if self.stall.is_detected(now) { DirState::Unwritable } else { DirState::Online };
         let (id, dir) = (self.id(), (self.dir_id, state));
         let Process { lifecycle, image, partitions, .. } = self.process.as_mut()?;
-        let Membership { incarnation_id, previous_epoch, min_isr, .. } = *lifecycle;
+        let Membership { incarnation_id, previous_epoch, min_isr, short_lease_ms, .. } = *lifecycle;
         let result = call(
             &mut lifecycle.machine,
-            &Broker { id, incarnation_id, previous_epoch, min_isr, image, partitions, dir },
+            &Broker { id, incarnation_id, previous_epoch, min_isr, short_lease_ms, image, partitions, dir },
         );
         (lifecycle.epoch, lifecycle.serving) = (lifecycle.machine.epoch(), lifecycle.machine.has_joined());
         lifecycle.shared.lease_until_ms.set(lifecycle.machine.lease_until_ms(dir.0));
@@ -270,6 +293,26 @@ impl World {
             self.watch_broker(node, (id, epoch), is_active, &mut watched);
             let Some(process) = &mut self.nodes[node].process else { return };
             process.watched.insert((id, epoch), watched);
+        }
+        self.fence_silent_brokers(node);
+    }
+
+    /// Replaces every broker whose lease has ended. The witnesses always agree, so the lease alone must be safe.
+    fn fence_silent_brokers(&mut self, node: usize) {
+        let (now, mut silent) = (self.now, Vec::new());
+        if self.plan.short_lease_ms.is_none() {
+            return;
+        }
+        self.decide_internally(node, |controller| {
+            let ends = if controller.is_active() { controller.lease_ends() } else { Vec::new() };
+            silent =
+                ends.into_iter().filter(|(id, _, end_ms)| *end_ms <= now && *id != node as i32 + 1).collect();
+            Decision::read(false)
+        });
+        for (id, epoch, _) in silent {
+            self.note(format_args!("controller {} finds broker {id} silent", node + 1));
+            self.rules.leases.silent.insert((id, epoch));
+            self.decide_internally(node, |controller| controller.fence_silent_broker(id, epoch, now));
         }
     }
 

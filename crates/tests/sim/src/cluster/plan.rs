@@ -157,6 +157,8 @@ pub struct Plan {
     pub lag_ms: i64,
     /// `broker.session.timeout.ms`
     pub session_ms: i64,
+    /// The lease with which the brokers let a controller replace them when they are silent.
+    pub short_lease_ms: Option<i16>,
     /// The length of the fault injection phase, in milliseconds.
     pub fault_phase_ms: i64,
     /// The maximum interval between faults, in milliseconds.
@@ -241,7 +243,9 @@ impl Plan {
                 Kind::Shares => 0x0932_0932_0932_0932,
                 Kind::Principals => 0xac1a_ac1a_ac1a_ac1a,
                 Kind::Tiered => 0x0405_0405_0405_0405,
-                Kind::Quorum | Kind::Cluster | Kind::Registry | Kind::Recovery => 0xc1c1_c1c1_c1c1_c1c1,
+                Kind::Quorum | Kind::Cluster | Kind::Registry | Kind::Recovery | Kind::Tables => {
+                    0xc1c1_c1c1_c1c1_c1c1
+                }
             },
         )
     }
@@ -258,8 +262,10 @@ impl Plan {
         let mut plan = Plan::draw_cluster(random);
         (plan.proxied, plan.pipelines) = (stalls.chance(250), kind == Kind::Cluster);
         plan.faults.extend(stalls.chance(400).then_some(FaultKind::StalledDisk));
+        plan.short_lease_ms = (plan.early && kind == Kind::Cluster && stalls.chance(500))
+            .then_some((plan.session_ms / 4) as i16);
         match kind {
-            Kind::Quorum | Kind::Cluster | Kind::Registry | Kind::Recovery => {}
+            Kind::Quorum | Kind::Cluster | Kind::Registry | Kind::Recovery | Kind::Tables => {}
             Kind::Groups => plan.add_groups(random),
             Kind::Transactions => plan.add_transactions(random),
             Kind::Compaction => plan.add_compaction(random),
@@ -439,6 +445,7 @@ impl Plan {
             unclean: random.chance(150),
             early: random.chance(500),
             proxied: false,
+            short_lease_ms: None,
             pipelines: false,
             producers: 1 + random.index(4),
             write_ms: random.between(5, 250),

@@ -287,7 +287,10 @@ impl World {
                             acked.push((waiting.base, waiting.number));
                         } else if replicated.is_none() {
                             partition.acknowledged_end = partition.acknowledged_end.max(required);
-                            rules.leases.acknowledged(key, id, epoch, waiting.number);
+                            let is_waived = lifecycle.shared.is_lease_waived.get();
+                            if !(is_waived && rules.leases.silent.contains(&(id, lifecycle.epoch))) {
+                                rules.leases.acknowledged(key, id, epoch, waiting.number);
+                            }
                         }
                         answers.push((waiting.route, NodeResponse::Produced(Ok(waiting.base))));
                     }

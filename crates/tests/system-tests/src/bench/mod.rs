@@ -19,6 +19,7 @@ mod report;
 mod scale;
 mod security;
 mod share;
+mod silence;
 mod still;
 mod tables;
 mod tiered;
@@ -43,12 +44,12 @@ usage: cargo xtask bench [--quick] [--only PART] [--against apache|ottla] [--pro
 
   --quick          smoke test with a tenth of the records and partitions; results are not representative
   --only PART      run one part: start, load, floor, partitions, cluster, compaction, security, share, groups (or its
-                   halves group-joins and group-kills) or tools; paired, growth, tiered, registry, http, iceberg, recovery
-                   and scale run only with this option
+                   halves group-joins and group-kills) or tools; paired, growth, tiered, registry, http, iceberg, silence,
+                   recovery and scale run only with this option
   --program FILE   measure this ottla binary instead of building one
   --write          write the results to docs/results/tables.md
 
-with --only paired, growth, tiered, registry, http, iceberg or recovery:
+with --only paired, growth, tiered, registry, http, iceberg, silence or recovery:
   --rows NAME,...  run these rows; an unknown name lists all
   --runs N         the runs of each side (5 for paired and registry, otherwise 3)
 
@@ -58,7 +59,7 @@ with --only paired:
   --baseline FILE  also compare with this ottla binary; with --against ottla, only with it
 ";
 
-const PARTS: [&str; 18] = [
+const PARTS: [&str; 19] = [
     "start",
     "load",
     "floor",
@@ -76,6 +77,7 @@ const PARTS: [&str; 18] = [
     "registry",
     "http",
     "iceberg",
+    "silence",
     "recovery",
 ];
 
@@ -134,7 +136,10 @@ pub fn run(words: &[&str]) -> Result<()> {
     );
     let (is_paired, has_rows) = (
         only == Some("paired"),
-        matches!(only, Some("paired" | "growth" | "tiered" | "registry" | "http" | "iceberg" | "recovery")),
+        matches!(
+            only,
+            Some("paired" | "growth" | "tiered" | "registry" | "http" | "iceberg" | "silence" | "recovery")
+        ),
     );
     ensure!(
         is_paired || (options.seconds.is_none() && options.warm.is_none() && options.baseline.is_none()),
@@ -142,7 +147,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     );
     ensure!(
         has_rows || (options.runs.is_none() && options.rows.is_empty()),
-        "--runs and --rows need --only paired, growth, tiered, registry, http, iceberg or recovery"
+        "--runs and --rows need --only paired, growth, tiered, registry, http, iceberg, silence or recovery"
     );
     ensure!(
         systems.len() == 2 || only != Some("tiered"),
@@ -151,7 +156,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     if has_rows {
         ensure!(
             systems.contains(&System::Ottla),
-            "paired, growth, registry, http, iceberg and recovery always measure Ottla; omit --against apache"
+            "paired, growth, registry, http, iceberg, silence and recovery always measure Ottla; omit --against apache"
         );
         server::build()?;
         let mut report = Report::default();
@@ -161,6 +166,7 @@ pub fn run(words: &[&str]) -> Result<()> {
             Some("registry") => registry::measure(&options, &mut report.paired)?,
             Some("http") => http::measure(&options, &mut report.paired)?,
             Some("iceberg") => iceberg::measure(&options, &mut report.paired)?,
+            Some("silence") => silence::measure(&options, &mut report.paired)?,
             Some("recovery") => recovery::measure(&options, &mut report.paired)?,
             _ => growth::measure(&options, &mut report.paired)?,
         }

@@ -6,3 +6,4 @@ pub mod coordinators;
 pub mod ledger;
 
 pub use ottla_basic_tests::cluster::{mounted, nodes, rig, topic, wire};
+pub mod silence;

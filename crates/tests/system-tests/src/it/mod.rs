@@ -115,6 +115,7 @@ const CLUSTERS: &[ClusterGroup] = &[
     group("cluster-kills", cluster::kills, KCAT),
     group("cluster-outages", cluster::outages, KCAT),
     group("cluster-pause", cluster::pause, KCAT),
+    group("cluster-silence", cluster::silence::run, &[]),
     group("cluster-rolling", cluster::rolling, KCAT),
     group("cluster-wipe", cluster::wipe, KCAT),
     group("cluster-strangers", cluster::strangers::run, KCAT),
@@ -185,6 +186,7 @@ const SETS: &[(&str, &[&str])] = &[
         &[
             "cluster-dev",
             "cluster-kills",
+            "cluster-silence",
             "cluster-rolling",
             "cluster-outages",
             "cluster-wipe",

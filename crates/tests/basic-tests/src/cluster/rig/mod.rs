@@ -116,6 +116,11 @@ impl Node {
         if self.process.pid().is_none() { Ok(()) } else { self.process.stop().map(drop) }
     }
 
+    /// Sends SIGSTOP or SIGCONT.
+    pub fn pause(&mut self, paused: bool) -> Result<()> {
+        self.process.pause(paused)
+    }
+
     /// Sends SIGKILL.
     pub fn kill(&mut self) {
         self.process.kill();

@@ -1,6 +1,6 @@
-//! Invariant 57: a leader that was replaced through its own request acknowledges no record that only it has.
+//! Invariant 57: a leader that was replaced through its own request or its silence acknowledges no record that only it has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::Delta;
@@ -13,6 +13,8 @@ use crate::cluster::rpc::Key;
 #[derive(Debug, Default)]
 pub struct Leases {
     lost: BTreeMap<(Key, i32), i32>,
+    /// The IDs and epochs of the brokers that were found silent. They may waive their leases while no controller responds.
+    pub silent: BTreeSet<(i32, i64)>,
 }
 
 impl Leases {

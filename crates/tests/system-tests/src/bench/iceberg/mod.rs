@@ -28,12 +28,14 @@ const COMMIT_INTERVAL_MS: &str = "5000";
 const TABLE: (&str, &str) = ("ottla.iceberg.mode", "auto");
 const USUAL: Events = Events { format: Format::Avro, count: 1_000_000, columns: 10, days: 1, keys: 0 };
 
+type Row<'a> = &'a dyn Fn() -> Result<Vec<Comparison>>;
+
 /// Runs the selected rows.
 pub fn measure(options: &Options, results: &mut Results) -> Result<()> {
     let rounds = options.runs.unwrap_or(if options.quick { 1 } else { 3 });
     let usual = Events { count: USUAL.count / if options.quick { 10 } else { 1 }, ..USUAL };
     let against_usual = |title, events, tables| contrast(title, [(usual, 1), (events, tables)], rounds);
-    let rows: [(&str, &dyn Fn() -> Result<Vec<Comparison>>); 7] = [
+    let rows: [(&str, Row<'_>); 7] = [
         ("avro", &|| beside_sink("Avro", usual, rounds)),
         ("json", &|| beside_sink("JSON", Events { format: Format::Json, ..usual }, rounds)),
         ("columns", &|| {
@@ -66,6 +68,9 @@ impl Node {
         rig.nodes[0].set("ottla.iceberg.warehouse", format!("file://{}", dir.display()));
         rig.nodes[0].set("ottla.iceberg.default.commit.interval.ms", COMMIT_INTERVAL_MS);
         rig.nodes[0].set("log.retention.ms", -1);
+        // The sink commits with transactions.
+        rig.nodes[0].set("transaction.state.log.replication.factor", 1);
+        rig.nodes[0].set("transaction.state.log.min.isr", 1);
         rig.start()?;
         Ok(Node { rig, registry, dir })
     }

@@ -9,6 +9,7 @@ pub mod disks;
 pub mod full_disk;
 pub mod history;
 pub mod networks;
+pub mod silence;
 pub mod standalone;
 pub mod strangers;
 pub mod tools;

@@ -26,8 +26,8 @@ pub(super) fn run(tally: &mut Tally) {
     tally.check("an idempotency key needs no further ACL, and is private to its user", || secured.keys());
     tally.check("an ACL for a host applies to the caller's address", || secured.hosts());
     tally.check("the audit log has the caller's changes, denials and failed logins", || secured.audited());
-        tally.check("the Iceberg catalog shows a table only to the readers of its topic", || secured.catalog());
-tally.check("the caller's quota slows its requests", || secured.quota());
+    tally.check("the Iceberg catalog shows a table only to the readers of its topic", || secured.catalog());
+    tally.check("the caller's quota slows its requests", || secured.quota());
     tally.note("the secured cluster stops", secured.dev.process.end("INT").map(drop));
 }
 
@@ -122,26 +122,42 @@ impl Secured {
         Ok(())
     }
 
-        fn catalog(&self) -> Result<()> {
+    fn catalog(&self) -> Result<()> {
         for topic in ["greetings", "private"] {
             self.dev.run(&format!("topic set {topic} ottla.iceberg.mode=auto"), "", 0)?;
             self.dev.run(&format!("table flush {topic}"), "", 0)?;
         }
-        let get = |user, table, status| self.call(user, &format!("GET /iceberg/v1/namespaces/kafka/tables{table}"), &[], status);
+        let get = |user, table, status| {
+            self.call(user, &format!("GET /iceberg/v1/namespaces/kafka/tables{table}"), &[], status)
+        };
         get("nobody", "", 401)?;
-        expect(&get("alice", "", 200)?["identifiers"], json!([{"namespace": ["kafka"], "name": "greetings"}]))?;
+        expect(
+            &get("alice", "", 200)?["identifiers"],
+            json!([{"namespace": ["kafka"], "name": "greetings"}]),
+        )?;
         get("alice", "/private", 403)?;
         get("admin", "/private", 200)?;
         self.call("admin", "DELETE /iceberg/v1/namespaces/kafka/tables/private", &[], 403)?;
-        let token = |user, status| self.call(user, "POST /iceberg/v1/oauth/tokens", &["-d", "grant_type=client_credentials"], status);
+        let token = |user, status| {
+            self.call(user, "POST /iceberg/v1/oauth/tokens", &["-d", "grant_type=client_credentials"], status)
+        };
         token("nobody", 401)?;
-        let bearer = format!("Authorization: Bearer {}", token("alice", 200)?["access_token"].as_str().context("no token")?);
+        let bearer = format!(
+            "Authorization: Bearer {}",
+            token("alice", 200)?["access_token"].as_str().context("no token")?
+        );
         [("greetings", 200), ("private", 403)].into_iter().try_for_each(|(table, status)| {
-            self.call("nobody", &format!("GET /iceberg/v1/namespaces/kafka/tables/{table}"), &["-H", &bearer], status).map(drop)
+            self.call(
+                "nobody",
+                &format!("GET /iceberg/v1/namespaces/kafka/tables/{table}"),
+                &["-H", &bearer],
+                status,
+            )
+            .map(drop)
         })
     }
 
-fn hosts(&self) -> Result<()> {
+    fn hosts(&self) -> Result<()> {
         let acl = json!({"resource_type": "TOPIC", "resource_name": "private", "pattern_type": "LITERAL", "principal": "User:bob", "host": "127.0.0.2", "operation": "WRITE", "permission": "ALLOW"});
         self.call("bob", &format!("POST {}/acls", self.v3), &["-d", &acl.to_string()], 403)?;
         self.call("admin", &format!("POST {}/acls", self.v3), &["-d", &acl.to_string()], 201)?;

@@ -30,9 +30,12 @@ const SETTINGS: [&str; 3] = [
 ];
 
 pub fn run(tally: &mut Tally, _: System) {
-        let start = || {
+    let start = || {
         let tier = format!("ottla.tiered.url=file://{}", scratch("it-iceberg-tier")?.display());
-        Dev::start("it-iceberg", &[&SETTINGS[..], &[&tier, "remote.log.manager.task.interval.ms=200"]].concat())
+        Dev::start(
+            "it-iceberg",
+            &[&SETTINGS[..], &[&tier, "remote.log.manager.task.interval.ms=200"]].concat(),
+        )
     };
     match start() {
         Ok(mut dev) => {

@@ -23,8 +23,8 @@ pub(super) fn run(tally: &mut Tally, dev: &Dev) {
     });
     tally.check("Debezium's events give the current rows", || debezium(dev));
     tally.check("retention waits for a table that fails, and a deletion is a gap", || retention(dev));
-        tally.check("a new table has the records that only the tier still has", || tiered(dev));
-tally.check("a check finds a changed file, and a drop builds the table again", || damage(dev));
+    tally.check("a new table has the records that only the tier still has", || tiered(dev));
+    tally.check("a check finds a changed file, and a drop builds the table again", || damage(dev));
 }
 
 fn post(dev: &Dev, path: &str, format: &str, body: impl AsRef<[u8]>) -> Result<()> {
@@ -64,7 +64,10 @@ fn formats(dev: &Dev) -> Result<()> {
         "mixed",
         "SELECT big, epoch(seen), tags['x'], next FROM o.kafka.mixed WHERE id = 7 AND region = 'a/b'",
     )?;
-    ensure!(found == r#"18446744073709551615,1896091200.0,-2,{"id":1,"region":"","big":"0","tags":{}}"#, "{found}");
+    ensure!(
+        found == r#"18446744073709551615,1896091200.0,-2,{"id":1,"region":"","big":"0","tags":{}}"#,
+        "{found}"
+    );
 
     ottla(dev, "topic create plain -p 1 -c ottla.iceberg.mode=auto")?;
     let schema = json!({"type": "object", "properties": {"n": {"type": "integer"}, "born": {"type": "string", "format": "date"}}});
@@ -165,10 +168,19 @@ fn retention(dev: &Dev) -> Result<()> {
 }
 
 fn tiered(dev: &Dev) -> Result<()> {
-    ottla(dev, "topic create cold -p 1 -c remote.storage.enable=true -c local.retention.ms=1 -c segment.ms=1")?;
+    ottla(
+        dev,
+        "topic create cold -p 1 -c remote.storage.enable=true -c local.retention.ms=1 -c segment.ms=1",
+    )?;
     (1..=6).try_for_each(|number| post(dev, "cold/records", "json", number.to_string()))?;
     wait_for("the deletion of local segments", || {
-        let start = ottla(dev, &format!("kafka-get-offsets --bootstrap-server {} --topic cold --time earliest-local", dev.bootstrap()))?;
+        let start = ottla(
+            dev,
+            &format!(
+                "kafka-get-offsets --bootstrap-server {} --topic cold --time earliest-local",
+                dev.bootstrap()
+            ),
+        )?;
         ensure!(start.trim().strip_prefix("cold:0:").context("no offset")?.parse::<i64>()? >= 3, "{start}");
         Ok(())
     })?;

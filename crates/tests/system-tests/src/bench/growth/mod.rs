@@ -1,6 +1,8 @@
 //! The part `growth`: costs of one Ottla node at the usual size and at ten times that. Each cost is per unit of
 //! work, so a ratio of 1 means that it grows no faster than the work.
 
+mod operations;
+
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -35,7 +37,7 @@ const ROWS: &[(&str, &str, usize, Row)] = &[
 
 /// Runs the selected rows.
 pub fn measure(options: &Options, results: &mut Results) -> Result<()> {
-    options.check_rows(&ROWS.iter().map(|(name, ..)| *name).collect::<Vec<_>>())?;
+    options.check_rows(&ROWS.iter().map(|(name, ..)| *name).chain(["operations"]).collect::<Vec<_>>())?;
     allow_open_files(8192)?;
     let rounds = options.runs.unwrap_or(if options.quick { 1 } else { 3 });
     println!("-- growth: {rounds} runs of each size, each on a new node");
@@ -57,6 +59,10 @@ pub fn measure(options: &Options, results: &mut Results) -> Result<()> {
                 &rounds.to_string(),
             ))
         })?;
+    }
+    if options.selects("operations") {
+        results
+            .row("operations", options, || operations::measure(if options.quick { 100 } else { 1_000 }))?;
     }
     scratch("bench-growth").map(drop)
 }
