@@ -8,7 +8,15 @@ test('a table shows its state, lag and rows, and a setting that does not apply',
   await expect(page.getByRole('heading', { name: 'Iceberg tables' })).toBeHidden();
 
   await cluster.produce('orders', ['a', 'b', 'c']);
-  await cluster.run(['topic', 'set', 'orders', 'ottla.iceberg.mode=auto', 'ottla.iceberg.partition.by=absent', '-b', cluster.bootstrap]);
+  await cluster.run([
+    'topic',
+    'set',
+    'orders',
+    'ottla.iceberg.mode=auto',
+    'ottla.iceberg.partition.by=absent',
+    '-b',
+    cluster.bootstrap,
+  ]);
   const cells = page.getByRole('table', { name: 'Iceberg tables' }).getByRole('cell');
   await expect(cells).toHaveText([/^orders.*absent/, 'Running', /\d/, '3', '0']);
   await expectAccessible(page);

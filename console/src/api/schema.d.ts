@@ -361,6 +361,51 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/tables": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Iceberg tables, with their lag and problems */
+        get: {
+            parameters: {
+                query?: never;
+                header?: never;
+                path?: never;
+                cookie?: never;
+            };
+            requestBody?: never;
+            responses: {
+                /** @description Success. */
+                200: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["TableList"];
+                    };
+                };
+                /** @description Failure. */
+                default: {
+                    headers: {
+                        [name: string]: unknown;
+                    };
+                    content: {
+                        "application/json": components["schemas"]["ErrorBody"];
+                    };
+                };
+            };
+        };
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/history": {
         parameters: {
             query?: never;
@@ -5433,6 +5478,35 @@ export interface components {
             id: number | null;
             /** @description The reason why the format, version and ID are missing. */
             error: string | null;
+        };
+        /** @description The tables whose topics the user may describe. */
+        TableList: {
+            /**
+             * Format: uint
+             * @description The number of tables.
+             */
+            all: number;
+            /** @description The first 1,000: those with problems, and then those with the highest lag. */
+            tables: components["schemas"]["TableRow"][];
+            /** @description Why the tables are unknown, if they are. */
+            error: string | null;
+        };
+        /** @description A table, as the broker that writes it has reported it. */
+        TableRow: {
+            topic: string;
+            /** @description `starting`, `running`, `failing`, `stopped` or `unknown`. */
+            state: string;
+            /**
+             * Format: int64
+             * @description The age of the last moment at which it had every committed record.
+             */
+            lag_ms: number | null;
+            /** Format: uint64 */
+            rows: number | null;
+            /** Format: uint64 */
+            dead_letters: number | null;
+            /** @description Why it fails or is unknown, a recent gap, and the settings that do not apply. */
+            problems: string[];
         };
         TelemetryClient: {
             /** @description The client instance id. */

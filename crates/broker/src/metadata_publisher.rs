@@ -130,7 +130,7 @@ impl BrokerMetadataPublisher {
             self.logs.replicas.brokers().deletions.applied(image.provenance.offset);
         }
         if !delta.changes().quotas.is_empty() {
-            self.quotas.apply_image(&image);
+            self.quotas.apply_image(&image, &delta.changes().quotas);
         } else if !delta.changes().brokers.is_empty() || !delta.changes().controllers.is_empty() {
             self.quotas.addresses.find_nodes(&image);
         }

@@ -6,8 +6,8 @@ import { Button, Card, Code, Empty, Grid, Link, Loaded, Notice, Page, Stat, Stat
 import { ClusterCharts } from './charts';
 import { Headline, Problems } from './problems';
 import { Recovery } from './recovery';
-import { IcebergTables } from './tables';
 import { Repairs } from './repairs';
+import { IcebergTables } from './tables';
 import { t } from './text';
 import { Tolerance } from './tolerance';
 

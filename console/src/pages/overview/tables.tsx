@@ -53,7 +53,13 @@ export function IcebergTables() {
             { id: 'state', header: overview.recovery.state, cell: (table) => <State table={table} /> },
             { id: 'lag', header: overview.recovery.lag, numeric: true, cell: (table) => formatDuration(table.lag_ms) },
             { id: 'rows', header: t.rows, numeric: true, secondary: true, cell: (table) => formatCount(table.rows) },
-            { id: 'dead', header: t.deadLetters, numeric: true, secondary: true, cell: (table) => formatCount(table.dead_letters) },
+            {
+              id: 'dead',
+              header: t.deadLetters,
+              numeric: true,
+              secondary: true,
+              cell: (table) => formatCount(table.dead_letters),
+            },
           ]}
         />
       )}

@@ -174,8 +174,15 @@ export const t = defineText(
     tables: {
       title: 'Iceberg tables',
       note: 'A query finds every record that is older than the lag',
-      worst: (shown: number, all: number) => `The ${formatCount(shown)} of ${formatCount(all)} tables that have problems or the highest lag`,
-      states: { starting: 'Starting', running: 'Running', failing: 'Failing', stopped: 'Stopped', unknown: 'Unknown' } as Record<string, string>,
+      worst: (shown: number, all: number) =>
+        `The ${formatCount(shown)} of ${formatCount(all)} tables that have problems or the highest lag`,
+      states: {
+        starting: 'Starting',
+        running: 'Running',
+        failing: 'Failing',
+        stopped: 'Stopped',
+        unknown: 'Unknown',
+      } as Record<string, string>,
       rows: 'Rows',
       deadLetters: 'Dead letters',
     },

@@ -53,7 +53,9 @@ impl AddressQuotas {
     /// Loads the quotas from a metadata image. As in Kafka, host names are resolved at this point.
     pub(super) fn apply_image(&self, image: &Image) {
         let (mut of, mut default) = (HashMap::new(), None);
-        for (entity, values) in image.quotas.iter() {
+        // An entity with an address has no other part, so they are adjacent.
+        let first = ottla_metadata::image::QuotaEntity([("ip".to_owned(), None)].into());
+        for (entity, values) in image.quotas.iter_from(&first).take_while(|(it, _)| it.0.contains_key("ip")) {
             let (Some(name), Some(&limit)) = (entity.0.get("ip"), values.get(KEY)) else { continue };
             match name {
                 None => default = Some(limit),

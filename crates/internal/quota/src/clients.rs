@@ -179,10 +179,15 @@ impl ClientQuotas {
         }
     }
 
-    /// Loads the quotas from a metadata image and keeps the recorded usage.
-    pub fn apply_image(&self, image: &Image) {
+    /// Loads the quotas of the `changed` entities from a metadata image, and keeps the recorded usage.
+    pub fn apply_image<'a>(
+        &self,
+        image: &Image,
+        changed: impl IntoIterator<Item = &'a ottla_metadata::image::QuotaEntity>,
+    ) {
         self.addresses.apply_image(image);
-        let limits = ClientLimits::of(image);
+        let mut limits = ClientLimits::clone(&self.limits.load());
+        changed.into_iter().for_each(|entity| limits.update(image, entity));
         let is_empty = limits.is_empty();
         self.limits.store(Arc::new(limits));
         if self.totals.is_none() {
@@ -306,7 +311,7 @@ mod tests {
         let mut image = Image::default();
         let entity = entity.iter().map(|(kind, name)| ((*kind).to_owned(), name.map(str::to_owned)));
         image.quotas.insert(QuotaEntity(entity.collect()), Arc::new([(key.to_owned(), limit)].into()));
-        quotas.apply_image(&image);
+        quotas.apply_image(&image, image.quotas.keys());
         assert_ne!(quotas.generation(), 0);
         Arc::new(quotas)
     }
@@ -325,7 +330,10 @@ mod tests {
             assert_eq!(spend(&pairs, user, client, 10_000.0), Some(0.0));
         }
         assert_eq!(spend(&pairs, "eve", "a", 10_000.0), Some(10_000.0));
-        pairs.apply_image(&Image::default());
+        let entity = ottla_metadata::image::QuotaEntity(
+            [("user".to_owned(), None), ("client-id".to_owned(), None)].into(),
+        );
+        pairs.apply_image(&Image::default(), [&entity]);
         assert_eq!((pairs.generation(), spend(&pairs, "eve", "a", 1.0)), (0, None));
     }
 

@@ -1,9 +1,8 @@
 //! Resolves which quota applies to a client and which clients share it (Kafka's `DefaultQuotaCallback`). The
-//! table is immutable and is rebuilt when quotas change.
-
-use std::collections::HashMap;
+//! table is cheap to copy, so a change replaces it with an updated copy.
 
 use ottla_metadata::Image;
+use ottla_metadata::image::{QuotaEntity, SharedMap};
 
 /// The type of a client quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -43,14 +42,23 @@ pub(crate) enum SharedBy {
 }
 
 /// The quotas of one user, or of the default user.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, PartialEq)]
 struct OfUser {
     own: Option<f64>,
-    clients: HashMap<Box<str>, f64>,
+    clients: SharedMap<String, f64>,
     default_client: Option<f64>,
 }
 
 impl OfUser {
+    fn set(&mut self, client: Option<&Option<String>>, limit: Option<f64>) {
+        match (client, limit) {
+            (Some(Some(id)), Some(limit)) => _ = self.clients.insert(id.clone(), limit),
+            (Some(Some(id)), None) => _ = self.clients.remove(id),
+            (Some(None), _) => self.default_client = limit,
+            (None, _) => self.own = limit,
+        }
+    }
+
     fn find(&self, client: &str) -> Option<(f64, SharedBy)> {
         let pair = self.clients.get(client).copied().or(self.default_client);
         pair.map(|limit| (limit, SharedBy::UserAndClient))
@@ -59,54 +67,45 @@ impl OfUser {
 }
 
 /// The quotas of one type.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, PartialEq)]
 struct OfType {
-    users: HashMap<Box<str>, OfUser>,
+    users: SharedMap<String, OfUser>,
     default_user: OfUser,
     /// Client id quotas that apply regardless of the user.
     any_user: OfUser,
 }
 
 /// All configured client quotas.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct ClientLimits {
     of: [OfType; QuotaType::ALL.len()],
-    is_empty: bool,
 }
 
 impl ClientLimits {
-    /// Builds the table from a metadata image.
-    pub(crate) fn of(image: &Image) -> ClientLimits {
-        let mut limits = ClientLimits { is_empty: true, ..ClientLimits::default() };
-        for (entity, values) in image.quotas.iter() {
-            let (user, client) = (entity.0.get("user"), entity.0.get("client-id"));
-            if user.is_none() && client.is_none() {
-                continue;
-            }
-            for kind in QuotaType::ALL {
-                let Some(limit) = values.get(kind.key()).copied().filter(|limit| *limit > 0.0) else {
-                    continue;
-                };
-                let of = &mut limits.of[kind as usize];
-                let of_user = match user {
-                    Some(Some(name)) => of.users.entry(name.as_str().into()).or_default(),
-                    Some(None) => &mut of.default_user,
-                    None => &mut of.any_user,
-                };
-                match client {
-                    Some(Some(id)) => _ = of_user.clients.insert(id.as_str().into(), limit),
-                    Some(None) => of_user.default_client = Some(limit),
-                    None => of_user.own = Some(limit),
+    /// Takes an entity's quotas from a metadata image.
+    pub(crate) fn update(&mut self, image: &Image, entity: &QuotaEntity) {
+        let (user, client) = (entity.0.get("user"), entity.0.get("client-id"));
+        for (kind, of) in QuotaType::ALL.into_iter().zip(&mut self.of) {
+            let limit = image.quotas.get(entity).and_then(|values| values.get(kind.key()).copied());
+            let limit = limit.filter(|limit| *limit > 0.0);
+            match user {
+                Some(Some(name)) => {
+                    let mut of_user = of.users.remove(name).unwrap_or_default();
+                    of_user.set(client, limit);
+                    if of_user != OfUser::default() {
+                        of.users.insert(name.clone(), of_user);
+                    }
                 }
-                limits.is_empty = false;
+                Some(None) => of.default_user.set(client, limit),
+                None if client.is_some() => of.any_user.set(client, limit),
+                None => {}
             }
         }
-        limits
     }
 
     /// Returns whether no client quota is configured.
     pub(crate) fn is_empty(&self) -> bool {
-        self.is_empty
+        *self == ClientLimits::default()
     }
 
     /// Returns the quota for this user and client id, and the connections that share it.
@@ -123,9 +122,15 @@ impl ClientLimits {
 mod tests {
     use std::sync::Arc;
 
-    use ottla_metadata::image::QuotaEntity;
-
     use super::*;
+
+    impl ClientLimits {
+        fn of(image: &Image) -> ClientLimits {
+            let mut limits = ClientLimits::default();
+            image.quotas.keys().for_each(|entity| limits.update(image, entity));
+            limits
+        }
+    }
 
     type Entity<'a> = &'a [(&'a str, Option<&'a str>)];
 
@@ -160,6 +165,9 @@ mod tests {
             let found = limits.find(QuotaType::Produce, "bob", "app");
             assert_eq!(found, Some(((at + 1) as f64, *shared)));
             assert_eq!(limits.find(QuotaType::Fetch, "bob", "app"), None, "types do not hide one another");
+            let (mut reduced, whole) = (ClientLimits::of(&image(&all)), image(&all));
+            whole.quotas.keys().for_each(|entity| reduced.update(&image(&all[at..]), entity));
+            assert_eq!(reduced, limits, "a removed quota leaves nothing behind");
         }
         let limits = ClientLimits::of(&image(&all));
         assert_eq!(limits.find(QuotaType::Produce, "eve", "other"), Some((5.0, SharedBy::UserAndClient)));

@@ -124,8 +124,8 @@ mod tests {
         image.quotas.insert(QuotaEntity([("user".to_owned(), None)].into_iter().collect()), values);
         for (line, is_on) in [("", false), ("client.quota.callback.static.request=50", true)] {
             let quotas = quotas(line);
-            for image in [&image, &Image::default()] {
-                quotas.apply_image(image);
+            for next in [&image, &Image::default()] {
+                quotas.apply_image(next, image.quotas.keys());
                 assert_eq!(quotas.generation() != 0, is_on);
                 assert!(quotas.quota(QuotaType::Produce, "bob", "a").is_none());
             }

@@ -49,7 +49,12 @@ const RELOADED: [&str; 33] = [
 ];
 
 /// Keys whose names the code builds from parts: a prefix of the keys, and a string in the code that builds them.
-const COMPOSED: [(&str, &str); 11] = [
+const COMPOSED: [(&str, &str); 16] = [
+    ("ottla.http.cleartext.", "key(\"cleartext.credentials.enable\")"),
+    ("ottla.http.max.connections", "key(\"max.connections\")"),
+    ("ottla.iceberg.catalog.", "text(\"catalog."),
+    ("ottla.schema.registry.cleartext.", "key(\"cleartext.credentials.enable\")"),
+    ("ottla.schema.registry.max.connections", "key(\"max.connections\")"),
     ("controller.quota.window.", "{prefix}.window.{name}"),
     ("quota.window.", "{prefix}.window.{name}"),
     ("group.consumer.max.", "group.{group}.{which}."),
