@@ -14,6 +14,7 @@ use ottla_protocol::messages::create_topics_request::{
 pub use ottla_protocol::messages::create_topics_response::CreatableTopicResult as CreatedTopic;
 use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, MetadataResponse,
 };
@@ -114,6 +115,22 @@ impl Admin {
     /// Fetches all topics that the principal may describe.
     pub async fn topic_index(&self) -> Result<TopicIndex> {
         Ok(TopicIndex::of(&self.cluster.metadata(None).await?))
+    }
+
+    /// Fetches the topics with these IDs, as far as they exist and the principal may describe them.
+    pub(crate) async fn topic_index_of(&self, ids: Vec<Uuid>) -> Result<TopicIndex> {
+        if ids.is_empty() {
+            return Ok(TopicIndex::default());
+        }
+        let topics = ids.into_iter().map(|topic_id| MetadataRequestTopic { topic_id, name: None });
+        let request = MetadataRequest {
+            topics: Some(topics.collect()),
+            allow_auto_topic_creation: false,
+            ..MetadataRequest::default()
+        };
+        let mut response = self.cluster.any(&request).await?;
+        response.topics.retain(|topic| topic.name.as_ref().is_some_and(|name| !name.is_empty()));
+        Ok(TopicIndex::of(&response))
     }
 
     /// Creates topics, or with `validate_only` checks that they could be created. Brokers learn of them shortly afterwards.

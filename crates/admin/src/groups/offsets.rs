@@ -167,11 +167,10 @@ impl Admin {
         let request =
             OffsetFetchRequest { groups: ids.into_iter().map(group).collect(), ..Default::default() };
         let groups = self.send_to_coordinator(node, &first, &request).await?.groups;
-        let has_ids = groups.iter().flat_map(|group| &group.topics).any(|topic| topic.name.is_empty());
+        let unnamed = groups.iter().flat_map(|group| &group.topics).filter(|topic| topic.name.is_empty());
         let known = match topics {
             Some(known) => known,
-            None if has_ids => &self.topic_index().await?,
-            None => &TopicIndex::default(),
+            None => &self.topic_index_of(unnamed.map(|topic| topic.topic_id).collect()).await?,
         };
         let mut results = Results::new();
         for group in groups {

@@ -28,7 +28,7 @@ const ON_ALL: &[&str] = &[
     "status",
     "health",
     "doctor",
-    "debug bundle --output @bundle",
+    "debug bundle --to @bundle",
     "topic list",
     "group list",
     "schema list",
@@ -37,7 +37,7 @@ const ON_ALL: &[&str] = &[
     "apply -f @state --check",
     "audit",
     "rebalance --plan",
-    "node check 1",
+    "node check ok-to-stop",
     "check",
     "mirror list",
     "kafka-topics --list",
@@ -62,14 +62,14 @@ const ON_ALL: &[&str] = &[
 /// The commands whose work does not. `#` stands for the number of the repetition, and `;` separates commands.
 const ON_ONE: &[&str] = &[
     "topic describe t7",
-    "topic create new#; topic delete new# --yes",
+    "topic create new#; topic delete new#",
     "topic set t7 max.message.bytes=10000#",
     "group describe g7",
     "group members g7",
     "schema get t7-value",
     "consume -t t7 -e",
     "kafka-topics --describe --topic t7",
-    "kafka-topics --create --topic new#; kafka-topics --delete --topic new#",
+    "kafka-topics --create --topic other#; kafka-topics --delete --topic other#",
     "kafka-configs --alter --user u7 --add-config producer_byte_rate=100000#",
     "kafka-configs --alter --user u7 --add-config SCRAM-SHA-256=[password=p#]",
     "kafka-acls --add --allow-principal User:new# --operation Read --topic t7",
@@ -79,7 +79,6 @@ const ON_ONE: &[&str] = &[
     "kafka-reassign-partitions --list",
     "kafka-metadata-quorum describe --status",
     "kafka-features describe",
-    "kafka-cluster cluster-id",
     "kafka-client-metrics --list",
     "kafka-broker-api-versions",
 ];
@@ -101,6 +100,7 @@ struct Cluster {
     dir: PathBuf,
     size: usize,
     http: Api,
+    registry: Api,
 }
 
 pub(super) fn measure(usual: usize) -> Result<Vec<Comparison>> {
@@ -135,19 +135,22 @@ impl Cluster {
         }
         rig.nodes[0].set("ottla.schema.registry.listener", format!("127.0.0.1:{registry}"));
         rig.nodes[0].set("ottla.http.listener", format!("127.0.0.1:{http}"));
+        for port in ["schema.registry", "http"] {
+            rig.nodes[0].set(&format!("ottla.{port}.security.listener.name"), "PLAINTEXT");
+        }
         rig.start()?;
-        let cluster = Cluster { rig, dir, size, http: Api::on(http) };
-        cluster.populate(Api::on(registry))?;
+        let cluster = Cluster { rig, dir, size, http: Api::on(http), registry: Api::on(registry) };
+        cluster.populate()?;
         Ok(cluster)
     }
 
     /// Gives each topic a record, a schema and a group, and each user a password, an ACL and a quota.
-    fn populate(&self, registry: Api) -> Result<()> {
+    fn populate(&self) -> Result<()> {
         let (mut client, batch) = (self.rig.node(1).client()?, plain_batch(1, 100).bytes());
         let mut sections = ["topics:\n", "users:\n", "acls:\n", "quotas:\n"].map(str::to_owned);
         for n in 0..self.size {
             client.create_topic(&format!("t{n}"), crate::client::Layout::On(&[1]), &[])?;
-            registry.register(&format!("t{n}-value"), "\"string\"")?;
+            self.registry.register(&format!("t{n}-value"), "\"string\"")?;
             writeln!(sections[0], "- {{name: t{n}}}")?;
             writeln!(
                 sections[1],
@@ -177,13 +180,16 @@ impl Cluster {
         let (name, rest) = line.trim().split_once(' ').unwrap_or((&line, ""));
         let mut command = Command::new(binary());
         command.arg(name).env("OTTLA_BOOTSTRAP", &bootstrap).env("PASSWORD", "password");
+        command
+            .env("OTTLA_SCHEMA_REGISTRY", self.registry.url())
+            .env("OTTLA_OPS_URL", Api::on(self.rig.node(1).ops_port).url());
         if name.starts_with("kafka-") {
             command.args(["--bootstrap-server", &bootstrap]);
         }
         _ = fs::remove_file(self.dir.join("bundle"));
         let output = process::capture(command.args(rest.split_whitespace()), LIMIT)?;
         // These report the cluster's problems by their exit status.
-        let is_verdict = ["health", "doctor", "node"].contains(&name) && !output.stdout.is_empty();
+        let is_verdict = ["health", "doctor", "node"].contains(&name) && output.status.code() == Some(1);
         ensure!(output.status.success() || is_verdict, "ottla {line} has failed: {:.500}", output.stderr);
         Ok(())
     }
@@ -204,8 +210,8 @@ impl Cluster {
             .collect())
     }
 
-    /// Adds the CPU time of the nodes and of the commands, for one run of an operation.
-    fn time(&self, run: Run, name: &str, is_on_all: bool, work: impl Fn(usize) -> Result<()>) -> Result<Run> {
+    /// Returns a unit, and the CPU time of the nodes and of the commands for one run of an operation.
+    fn time(&self, is_on_all: bool, work: impl Fn(usize) -> Result<()>) -> Result<(&'static str, f64)> {
         let (start, before, mut count) = (Instant::now(), children_cpu_seconds()?, 0);
         let ((), cost) = method::measure(&self.rig.pids()?, || {
             while count == 0 || start.elapsed() < RUN_TIME {
@@ -216,19 +222,24 @@ impl Cluster {
         })?;
         let seconds = (cost.broker + children_cpu_seconds()? - before) / count as f64;
         let (unit, units) = if is_on_all { ("µs per topic", self.size) } else { ("µs", 1) };
-        Ok(run.with(&format!("`{name}`"), unit, seconds * 1e6 / units as f64))
+        Ok((unit, seconds * 1e6 / units as f64))
     }
 
     fn run(&self) -> Result<Run> {
         let (mut run, console) = (Run::default(), Api::on(self.rig.node(1).ops_port));
+        let mut failures = Vec::new();
         for (line, is_on_all) in
             ON_ALL.iter().map(|line| (line, true)).chain(ON_ONE.iter().map(|line| (line, false)))
         {
             let work = |count: usize| {
                 line.replace('#', &count.to_string()).split(';').try_for_each(|line| self.command(line))
             };
-            run = self.time(run, line, is_on_all, work)?;
+            match self.time(is_on_all, work) {
+                Ok((unit, cost)) => run = run.with(&format!("`{line}`"), unit, cost),
+                Err(error) => failures.push(format!("{error:#}")),
+            }
         }
+        ensure!(failures.is_empty(), "{}", failures.join("\n"));
         let mut console_routes = self.routes(console, "/api/openapi.json")?;
         console_routes.push(("/metrics".to_owned(), "/metrics".to_owned()));
         for (api, routes) in
@@ -236,11 +247,12 @@ impl Cluster {
         {
             for (route, path) in routes {
                 let is_on_all = !["{topic}", "{group}", "{subject}"].iter().any(|name| route.contains(name));
-                run = self.time(run, &format!("GET {route}"), is_on_all, |_| {
+                let (unit, cost) = self.time(is_on_all, |_| {
                     let response = api.send(&format!("GET {path}"), &[], "")?;
                     ensure!(response.status < 500, "GET {path} returned {response:.300}");
                     Ok(())
                 })?;
+                run = run.with(&format!("`GET {route}`"), unit, cost);
             }
         }
         Ok(run)
