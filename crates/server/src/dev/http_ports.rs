@@ -158,16 +158,13 @@ impl HttpPorts {
     }
 }
 
-/// Prints requests to the first of the HTTP API's URLs.
+/// Ends the commands to try with requests to the first of the HTTP API's URLs.
 pub(super) fn print_hint(urls: Option<&str>) {
     if let Some(url) = urls.and_then(|urls| urls.split(',').next()) {
-        outln!("Or over HTTP:");
         outln!("  curl {url}/topics/greetings/records -d hello");
-        outln!("  curl {url}/topics/greetings/records\n");
-        if cfg!(feature = "iceberg") {
-            outln!("A topic with ottla.iceberg.mode=auto is a table of the Iceberg catalog {url}/iceberg\n");
-        }
+        outln!("  curl {url}/topics/greetings/records");
     }
+    outln!("");
 }
 
 /// Returns the settings that make both follow the brokers' listener, if an override has renamed that.

@@ -50,10 +50,10 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     options.http.print(http_url.as_deref());
     outln!("  data         {}", data_dir.describe());
     outln!("  cluster id   {}\n", running.node.cluster_id());
-    outln!("Try, with any Kafka client:");
+    outln!("Try, with any Kafka or HTTP client:");
     outln!("  kcat -b localhost:{} -L", port);
     outln!("  echo hello | kcat -b localhost:{} -t greetings -P", port);
-    outln!("  kcat -b localhost:{} -t greetings -C -e\n", port);
+    outln!("  kcat -b localhost:{} -t greetings -C -e", port);
     super::http_ports::print_hint(running.node.http_url().as_deref());
     tiered::print_hints(dir, options.arguments, &format!("localhost:{port}"));
     super::print_build_notice();

@@ -213,10 +213,10 @@ fn print_banner(
         registry.as_ref().inspect(|urls| secrets.print_registry_hint(urls));
         secrets.print_banner(&bootstrap, registry.as_deref())?;
     } else {
-        outln!("Try, with any Kafka client:");
+        outln!("Try, with any Kafka or HTTP client:");
         outln!("  kcat -b {bootstrap} -L");
         outln!("  echo hello | kcat -b {first} -t greetings -P");
-        outln!("  kcat -b {first} -t greetings -C -e\n");
+        outln!("  kcat -b {first} -t greetings -C -e");
         super::http_ports::print_hint(cluster.http_url().as_deref());
     }
     super::tiered::print_hints(&data_dir.dir, options.arguments, first);

@@ -242,6 +242,8 @@ public class Disk {
 
     private Set<String> names() throws Exception {
         Set<String> names = new TreeSet<>(admin.listTopics().names().get(90, TimeUnit.SECONDS));
+        // Only Apache Kafka lists the audit log as an ordinary topic.
+        names.remove("__ottla_audit");
         if (names.contains("deleted")) throw new AssertionError("a deleted topic is listed");
         return names;
     }

@@ -74,7 +74,11 @@ impl Rig {
         // The listeners have the first eight.
         let ops_ports = free_ports::<15>()?[8..].to_vec();
         for (id, port) in (1..=nodes.all.len() as i32).zip(&ops_ports) {
-            nodes.configure(id, &[("ottla.ops.listener", &format!("127.0.0.1:{port}"))])?;
+            // The tests count replicas, and the audit log's topic would appear at any time.
+            nodes.configure(
+                id,
+                &[("ottla.ops.listener", &format!("127.0.0.1:{port}")), ("ottla.audit.enable", "false")],
+            )?;
         }
         for (id, rack) in (1..).zip(racks) {
             nodes.configure(id, &[("broker.rack", rack)])?;
