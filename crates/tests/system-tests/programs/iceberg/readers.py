@@ -41,8 +41,14 @@ def with_pyiceberg(url):
     catalog = load_catalog("ottla", type="rest", uri=url)
     ledger, users = (catalog.load_table(("kafka", name)) for name in ["ledger", "users"])
     for snapshot in ledger.snapshots()[-10:]:
-        total = sum(ledger.scan(snapshot_id=snapshot.snapshot_id, selected_fields=("amount",)).to_arrow()["amount"].to_pylist())
-        assert total == 0, f"snapshot {snapshot.sequence_number} has a part of a transaction"
+        try:
+            amounts = ledger.scan(snapshot_id=snapshot.snapshot_id, selected_fields=("amount",)).to_arrow()["amount"]
+        except OSError:
+            # Its files may be gone only if it has expired meanwhile.
+            if catalog.load_table(("kafka", "ledger")).snapshot_by_id(snapshot.snapshot_id):
+                raise
+            continue
+        assert sum(amounts.to_pylist()) == 0, f"snapshot {snapshot.sequence_number} has a part of a transaction"
     scans = [
         (ledger.scan("_kafka_timestamp > '2020-01-01T00:00:00+00:00'"), ["_kafka_partition", "_kafka_offset", "amount", "user", "lines"]),
         (users.scan(), ["_kafka_key", "_kafka_value"]),
