@@ -158,11 +158,10 @@ impl HttpPorts {
     }
 }
 
-/// Ends the commands to try with requests to the first of the HTTP API's URLs.
+/// Ends the commands to try with a request to the first of the HTTP API's URLs.
 pub(super) fn print_hint(urls: Option<&str>) {
     if let Some(url) = urls.and_then(|urls| urls.split(',').next()) {
         outln!("  curl {url}/topics/greetings/records -d hello");
-        outln!("  curl {url}/topics/greetings/records");
     }
     outln!("");
 }
