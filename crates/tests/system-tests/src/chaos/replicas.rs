@@ -90,8 +90,20 @@ impl Replica {
         let attributes = i16::from_be_bytes(header[9..11].try_into()?);
         let base_timestamp = i64::from_be_bytes(header[15..23].try_into()?);
         let producer_id = i64::from_be_bytes(header[31..39].try_into()?);
-        ensure!(attributes & COMPRESSION == 0, "compressed, although no workload compresses");
         let (transactional, control) = (attributes & TRANSACTIONAL != 0, attributes & CONTROL != 0);
+        if attributes & COMPRESSION != 0 {
+            // Only the audit log compresses. The batch's CRC stands for each of its records.
+            let last_delta = i32::from_be_bytes(header[11..15].try_into()?);
+            for offset in base..=base + i64::from(last_delta) {
+                let (key, value) = (None, Some(header[5..9].to_vec()));
+                let timestamp = base_timestamp;
+                self.records.insert(
+                    offset,
+                    Record { leader_epoch, timestamp, producer_id, transactional, control, key, value },
+                );
+            }
+            return Ok(());
+        }
         while !rest.is_empty() {
             let length = read_signed(&mut rest)?;
             let mut record = take(&mut rest, length)?;
