@@ -39,10 +39,11 @@ impl Sink {
                 format!("FlatAvro\nvalue.converter.schema={schema}")
             }
         };
+        // An idle task takes part in a commit only when it flushes its offsets.
         let worker = format!(
             "bootstrap.servers={bootstrap}\nlisteners=http://127.0.0.1:{port}\noffset.storage.file.filename=offsets\n\
              key.converter=org.apache.kafka.connect.converters.ByteArrayConverter\nvalue.converter={converter}\n\
-             plugin.discovery=service_load\n"
+             plugin.discovery=service_load\noffset.flush.interval.ms=1000\n"
         );
         let connector = format!(
             "name=sink\nconnector.class=org.apache.iceberg.connect.IcebergSinkConnector\ntopics={TOPIC}\n\
