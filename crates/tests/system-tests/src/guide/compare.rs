@@ -84,7 +84,7 @@ fn mask_word(word: &str, before: &str, after: &str) -> String {
     }
     let unit = after.trim_start().split(|c: char| !c.is_ascii_alphanumeric()).next().unwrap_or_default();
     let of_time = ["DATE ", "DATE", "DATE:", "N:"].iter().any(|end| before.ends_with(end));
-    let timed = digits(word)
+    let timed = digits(if of_time { word.trim_end_matches('Z') } else { word })
         && (word.len() == 13
             || before.ends_with("pid ")
             || before.ends_with("N,")
