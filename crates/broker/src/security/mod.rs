@@ -82,6 +82,7 @@ pub(crate) struct Sasl {
 
 impl Sasl {
     /// Returns whether the user has a password here, or a SCRAM credential.
+    #[cfg(feature = "schema-registry")]
     pub(crate) fn knows(&self, image: &ottla_metadata::Image, user: &str) -> bool {
         let has_credential = |(mechanism, _): &(SaslMechanism, i64)| matches!(mechanism, SaslMechanism::Scram(hash) if image.scram.get(&(hash.code(), user.to_owned())).is_some());
         self.passwords.contains_key(user) || self.mechanisms.iter().any(has_credential)

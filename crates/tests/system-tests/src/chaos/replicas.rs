@@ -318,8 +318,9 @@ mod tests {
 
     #[test]
     fn remote_segments_must_reach_the_local_start() {
-        let batch =
-            |base_offset, value| Batch { base_offset, ..Batch::of(batch::record(0, &[value]), 1) }.bytes();
+        let batch = |base_offset, value| {
+            Batch { base_offset, time: 0, ..Batch::of(batch::record(0, &[value]), 1) }.bytes()
+        };
         let findings = |remote: &[Vec<u8>]| {
             let mut local = [Replica { node: 1, start: 2, records: BTreeMap::new() }];
             local[0].add_segment(&batch(2, b'c')).unwrap();
