@@ -83,6 +83,8 @@ test('no route shows a user what the ACLs hide', async ({ page, cluster }) => {
 
   await logIn(page, cluster, 'bob');
   await page.getByRole('link', { name: 'Clients' }).click();
+  await expect(page.getByText('requires DESCRIBE_CONFIGS on the cluster')).toBeVisible();
+  await page.getByRole('link', { name: 'Telemetry' }).click();
   await expect(page.getByRole('alert')).toContainText('that needs DescribeConfigs on the cluster');
   connection.destroy();
 });
