@@ -540,7 +540,7 @@ pub const MUTANTS: &[Mutant] = &[
         400,
     ),
     in_tables("table-writer-unfenced", "tables: a writer commits after another has claimed the table", 100),
-    in_tables("table-sweeps-successor", "tables: a deposed writer deletes the files of its successor", 100),
+    in_tables("table-sweeps-successor", "tables: a deposed writer deletes the files of its successor", 1000),
     in_tables("table-ignores-points", "tables: a commit may end inside a transaction", 100),
     in_recovery(
         "point-ignores-late-records",
