@@ -523,7 +523,8 @@ fn is_transient(error: &AppendError) -> bool {
 
 fn failure(error: &AppendError) -> AppendFailure {
     match error {
-        AppendError::Corrupt { .. } => AppendFailure::Corrupt,
+        // Damage in this log can end without a repair, as when retention deletes it, so the fetch is repeated too.
+        AppendError::Corrupt { .. } | AppendError::Storage(Error::Corrupt { .. }) => AppendFailure::Corrupt,
         AppendError::Storage(_) => AppendFailure::Storage,
         _ => AppendFailure::Unexpected,
     }

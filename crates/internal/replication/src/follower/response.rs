@@ -104,7 +104,7 @@ pub struct Advance {
 /// The reason why a follower's append failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendFailure {
-    /// The batches are corrupt. A retry may succeed.
+    /// The batches or the log are corrupt. A retry may succeed.
     Corrupt,
     /// The log could not be written.
     Storage,
