@@ -66,24 +66,27 @@ impl Replica {
             segments.extend(base.map(|base| (base, path)));
         }
         self.start = segments.keys().next().copied().unwrap_or_default();
+        // Only the audit log compresses.
+        let may_compress = dir.ends_with("__ottla_audit-0");
         for (base, path) in segments {
-            self.add_segment(&fs::read(path)?).with_context(|| format!("segment {base} of node {node}"))?;
+            self.add_segment(&fs::read(path)?, may_compress)
+                .with_context(|| format!("segment {base} of node {node}"))?;
         }
         Ok(())
     }
 
-    fn add_segment(&mut self, mut bytes: &[u8]) -> Result<()> {
+    fn add_segment(&mut self, mut bytes: &[u8], may_compress: bool) -> Result<()> {
         while !bytes.is_empty() {
             let base = i64::from_be_bytes(take(&mut bytes, 8)?.try_into()?);
             let length = i32::from_be_bytes(take(&mut bytes, 4)?.try_into()?);
             let batch = take(&mut bytes, length.into())?;
-            self.add_batch(base, batch).with_context(|| format!("batch at offset {base}"))?;
+            self.add_batch(base, batch, may_compress).with_context(|| format!("batch at offset {base}"))?;
         }
         Ok(())
     }
 
     /// `batch` starts after the base offset and the length.
-    fn add_batch(&mut self, base: i64, batch: &[u8]) -> Result<()> {
+    fn add_batch(&mut self, base: i64, batch: &[u8], may_compress: bool) -> Result<()> {
         let (header, mut rest) = batch.split_at_checked(HEADER_BYTES - 12).context("truncated header")?;
         ensure!(header[5..9] == crc32c(&batch[9..]).to_be_bytes(), "wrong CRC");
         let leader_epoch = i32::from_be_bytes(header[..4].try_into()?);
@@ -92,15 +95,16 @@ impl Replica {
         let producer_id = i64::from_be_bytes(header[31..39].try_into()?);
         let (transactional, control) = (attributes & TRANSACTIONAL != 0, attributes & CONTROL != 0);
         if attributes & COMPRESSION != 0 {
-            // Only the audit log compresses. The batch's CRC stands for each of its records.
+            ensure!(may_compress, "compressed, although no workload compresses");
+            // The batch's CRC stands for each of its records.
             let last_delta = i32::from_be_bytes(header[11..15].try_into()?);
             for offset in base..=base + i64::from(last_delta) {
                 let (key, value) = (None, Some(header[5..9].to_vec()));
                 let timestamp = base_timestamp;
-                self.records.insert(
+                self.push(
                     offset,
                     Record { leader_epoch, timestamp, producer_id, transactional, control, key, value },
-                );
+                )?;
             }
             return Ok(());
         }
@@ -112,13 +116,18 @@ impl Replica {
             let timestamp = base_timestamp + read_signed(&mut record)?;
             let offset = base + read_signed(&mut record)?;
             let (key, value) = (nullable_bytes(&mut record)?, nullable_bytes(&mut record)?);
-            let ascends = self.records.last_key_value().is_none_or(|(last, _)| *last < offset);
-            ensure!(ascends, "offset {offset} is not above the previous one");
-            self.records.insert(
+            self.push(
                 offset,
                 Record { leader_epoch, timestamp, producer_id, transactional, control, key, value },
-            );
+            )?;
         }
+        Ok(())
+    }
+
+    fn push(&mut self, offset: i64, record: Record) -> Result<()> {
+        let ascends = self.records.last_key_value().is_none_or(|(last, _)| *last < offset);
+        ensure!(ascends, "offset {offset} is not above the previous one");
+        self.records.insert(offset, record);
         Ok(())
     }
 
@@ -182,7 +191,7 @@ pub fn fencings(node: i32, data: &Path) -> Vec<(i32, Duration, Option<i32>)> {
 pub fn add_remote(name: &str, replicas: &mut [Replica], segments: &[Vec<u8>]) -> Vec<String> {
     let mut add = |bytes: &[u8]| {
         let mut segment = Replica { node: -1, start: 0, records: BTreeMap::new() };
-        segment.add_segment(bytes)?;
+        segment.add_segment(bytes, false)?;
         for (offset, record) in &segment.records {
             for replica in replicas.iter_mut() {
                 let agrees = replica.records.get(offset).is_none_or(|known| known == record);
@@ -323,7 +332,7 @@ mod tests {
         };
         let findings = |remote: &[Vec<u8>]| {
             let mut local = [Replica { node: 1, start: 2, records: BTreeMap::new() }];
-            local[0].add_segment(&batch(2, b'c')).unwrap();
+            local[0].add_segment(&batch(2, b'c'), false).unwrap();
             [add_remote("source-0", &mut local, remote), compare("source-0", &local, 0, 3)].concat().concat()
         };
         assert_eq!(findings(&[batch(0, b'a'), batch(1, b'b'), batch(1, b'b'), batch(2, b'c')]), "");
@@ -343,7 +352,7 @@ mod tests {
         };
         let read = |bytes: &[u8]| {
             let mut replica = Replica { node: 1, start: 0, records: BTreeMap::new() };
-            replica.add_segment(bytes).map(|()| replica.records)
+            replica.add_segment(bytes, false).map(|()| replica.records)
         };
         let records = read(&[batch(0, 0), batch(5, 0)].concat()).unwrap();
         assert_eq!(records.keys().copied().collect::<Vec<_>>(), [0, 1, 5, 6]);
@@ -351,5 +360,20 @@ mod tests {
         assert!(read(&batch(0, 1)).is_err());
         assert!(read(&batch(0, 0)[..70]).is_err());
         assert!(read(&[batch(5, 0), batch(0, 0)].concat()).is_err());
+    }
+
+    #[test]
+    fn compressed_batches_need_permission_and_ascending_offsets() {
+        let batch = |base_offset| Batch { base_offset, attributes: 1, ..Batch::plain(2) }.bytes();
+        let offsets = |bytes: &[u8], may_compress| {
+            let mut replica = Replica { node: 1, start: 0, records: BTreeMap::new() };
+            replica
+                .add_segment(bytes, may_compress)
+                .map(|()| Vec::from_iter(replica.records.into_keys()))
+                .ok()
+        };
+        assert_eq!(offsets(&[batch(0), batch(2)].concat(), true), Some(vec![0, 1, 2, 3]));
+        assert_eq!(offsets(&[batch(0), batch(1)].concat(), true), None);
+        assert_eq!(offsets(&batch(0), false), None);
     }
 }
