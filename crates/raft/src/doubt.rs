@@ -3,6 +3,9 @@
 //! A majority has every committed record only if each voter remembers what it has acknowledged. One with an empty log may have been
 //! formatted again, and one with [copied files](crate::Restored::is_copy) may have been reset to an earlier state. Until it has caught
 //! up, such a voter waits for a Vote request of every other voter, and supports only the best of their logs.
+//!
+//! The voters of a new quorum are all empty, and must not wait for each other. One that has voted for an empty log has taken the quorum
+//! for new, so it does not begin to wait when that leader writes its first record and loses its epoch before anybody has fetched it.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
@@ -33,9 +36,14 @@ impl Node {
     /// Returns the voters that this node must hear from before it helps to elect a leader with records.
     pub fn awaited_voters(&self) -> impl Iterator<Item = i32> {
         let is_new = self.voter_logs.values().all(|(_, end)| *end == 0);
-        let is_in_doubt = self.is_voter()
-            && (self.is_copy || self.refill == Refill::Begun || (self.log.end() == 0 && !is_new));
+        let is_empty = self.log.end() == 0 && !is_new && !self.is_founder;
+        let is_in_doubt = self.is_voter() && (self.lacks_records() || is_empty);
         self.other_voters().filter(move |id| is_in_doubt && !self.voter_logs.contains_key(id))
+    }
+
+    /// Returns whether more than an empty log suggests that this node has forgotten records.
+    fn lacks_records(&self) -> bool {
+        self.is_copy || self.refill == Refill::Begun
     }
 
     fn other_voters(&self) -> impl Iterator<Item = i32> {
@@ -50,11 +58,11 @@ impl Node {
 
     /// Returns whether this node may support a candidate, or itself, whose log has this last epoch and end offset.
     pub(crate) fn may_support(&self, log: (LeaderEpoch, Offset)) -> bool {
-        let is_in_doubt = self.is_copy || self.refill == Refill::Begun || self.log.end() == 0;
-        // The voters of a new quorum must not wait for each other.
+        let is_in_doubt = self.lacks_records() || self.log.end() == 0;
+        let awaits_nobody = self.is_founder && !self.lacks_records();
         let is_new = log.1 == 0 && self.voter_logs.values().all(|(_, end)| *end == 0);
         !is_in_doubt
             || is_new
-            || self.other_voters().all(|id| self.voter_logs.get(&id).is_some_and(|it| *it <= log))
+            || self.other_voters().all(|id| self.voter_logs.get(&id).map_or(awaits_nobody, |it| *it <= log))
     }
 }

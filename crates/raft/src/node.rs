@@ -54,6 +54,8 @@ pub struct Node {
     pub(crate) is_abstaining: bool,
     pub(crate) is_copy: bool,
     pub(crate) refill: crate::doubt::Refill,
+    /// Whether this node has voted for an empty log, as the voters of a new quorum do.
+    pub(crate) is_founder: bool,
     /// The last epoch and end offset of each voter's log, from its Vote requests since there was a leader.
     pub(crate) voter_logs: BTreeMap<i32, (LeaderEpoch, Offset)>,
     stopped: bool,
@@ -126,6 +128,7 @@ impl Node {
             promised_until: Millis::MIN,
             is_abstaining,
             is_copy,
+            is_founder: false,
             voter_logs: BTreeMap::new(),
             stopped: false,
             wake_at: NEVER,

@@ -49,6 +49,7 @@ impl Node {
         let mut granted = is_free && self.role.grants(&vote.candidate, up_to_date, vote.pre_vote);
         granted |= mutant::is("vote-twice") && up_to_date && self.leader().is_none();
         if granted && !vote.pre_vote {
+            self.is_founder |= vote.end_offset == 0;
             self.cast_vote(now, vote.candidate);
         }
         Ok(granted)

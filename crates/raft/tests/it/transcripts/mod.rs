@@ -17,5 +17,5 @@ macro_rules! transcripts {
 
 transcripts! {
     single_voter unattached prospective candidate leader follower resigned observer voters snapshot restart
-    shutdown refused hasty reads rivals
+    shutdown refused hasty reads rivals doubt
 }
