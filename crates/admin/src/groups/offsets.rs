@@ -112,7 +112,7 @@ impl GroupOffsets {
 
 impl Admin {
     /// Fetches a group's offsets. Brokers identify topics by id, so offsets in topics that are not in `topics` are omitted.
-    /// Without `topics`, all topics are fetched if that is necessary.
+    /// Without `topics`, the group's topics are fetched if that is necessary.
     pub async fn group_offsets(
         &self,
         group_type: GroupType,
@@ -138,6 +138,23 @@ impl Admin {
             }
         }
         Ok(found)
+    }
+
+    /// Fetches the topics in which a group has offsets or assigned partitions.
+    pub async fn topic_index_for(
+        &self,
+        group: &GroupDescription,
+        found: &GroupOffsets,
+    ) -> Result<TopicIndex> {
+        let assigned = group.members.iter().flat_map(|member| &member.assignment);
+        let all = assigned.chain(found.offsets.keys()).chain(&found.unread);
+        let names: BTreeSet<&str> = all.map(|at| &*at.topic).collect();
+        if names.is_empty() {
+            return Ok(TopicIndex::default());
+        }
+        let mut metadata = self.cluster.metadata(Some(&Vec::from_iter(names))).await?;
+        metadata.topics.retain(|topic| !topic.partitions.is_empty());
+        Ok(TopicIndex::of(&metadata))
     }
 
     /// Fetches the offsets of several groups with one request to the broker that has listed them. Share groups need a call of

@@ -131,8 +131,8 @@ fn assignments(api: &Api<'_>, group: &str, member: &GroupMember) -> Vec<Value> {
 
 /// Returns the lag in each partition, the largest first. A partition without a committed offset counts from its start.
 async fn lags(api: &Api<'_>, group: &GroupDescription) -> Result<Vec<Value>> {
-    let topics = api.admin.topic_index().await?;
-    let mut found = api.admin.group_offsets(group.group_type, &group.id, Some(&topics)).await?;
+    let mut found = api.admin.group_offsets(group.group_type, &group.id, None).await?;
+    let topics = api.admin.topic_index_for(group, &found).await?;
     found.errors.pop().map_or(Ok(()), |(_, error)| Err(error))?;
     let uncommitted = found.without_offset(Some(group), &topics);
     found.add_uncommitted(

@@ -38,8 +38,7 @@ pub(super) async fn group(
     let group = described(&cluster, name).await?;
     authorize(&group, &cluster, "delete the group", authorized::DELETE, &[]).await?;
     require_empty(&group, "delete the group")?;
-    let known = Admin::new(&cluster).topic_index().await?;
-    let offsets = progress::of_group(&cluster, &group, &known).await?.offsets;
+    let offsets = progress::of_group(&cluster, &group).await?.offsets;
     let call = call.pinned(&offsets)?;
     let command = call.command(tool(group.group_type)).await?.flag("--delete").option("--group", name);
     if !call.dry_run {
@@ -58,8 +57,7 @@ pub(super) async fn offsets(
     let (cluster, name, topic) = (call.brokers().await?, path.group.as_str(), body.topic);
     let group = described(&cluster, name).await?;
     check_offsets_deletable(&group, &topic)?;
-    let known = Admin::new(&cluster).topic_index().await?;
-    let progress = progress::of_group(&cluster, &group, &known).await?;
+    let progress = progress::of_group(&cluster, &group).await?;
     let partitions: BTreeSet<TopicPartition> = (progress.offsets.keys().chain(&progress.unread))
         .filter(|at| *at.topic == *topic)
         .cloned()

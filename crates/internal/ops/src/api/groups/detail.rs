@@ -110,8 +110,8 @@ pub(super) struct GroupPartition {
 pub(super) async fn one(call: Call, path: GroupPath) -> Result<GroupPage, ApiError> {
     let cluster = call.brokers().await?;
     let group = described(&cluster, &path.group).await?;
-    let known = Admin::new(&cluster).topic_index().await?;
-    let mut progress = progress::of_group(&cluster, &group, &known).await?;
+    let mut progress = progress::of_group(&cluster, &group).await?;
+    let known = Admin::new(&cluster).topic_index_for(&group, &progress).await?;
     let owners = owners(&group.members);
     let uncommitted = progress.without_offset(Some(&group), &known);
     let all: BTreeSet<TopicPartition> = progress

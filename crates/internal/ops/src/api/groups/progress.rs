@@ -14,12 +14,8 @@ pub(super) const LOG_END: i64 = -1;
 pub(super) const LOG_START: i64 = -2;
 
 /// Fetches one group's progress in existing topics.
-pub(super) async fn of_group(
-    cluster: &Cluster,
-    group: &GroupDescription,
-    known: &TopicIndex,
-) -> Result<GroupOffsets, ApiError> {
-    match Admin::new(cluster).group_offsets(group.group_type, &group.id, Some(known)).await {
+pub(super) async fn of_group(cluster: &Cluster, group: &GroupDescription) -> Result<GroupOffsets, ApiError> {
+    match Admin::new(cluster).group_offsets(group.group_type, &group.id, None).await {
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(GroupOffsets::default()),
         found => found.map_err(|error| failure("failed to fetch the group's offsets", error)),
     }

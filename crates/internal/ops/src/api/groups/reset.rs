@@ -89,7 +89,7 @@ pub(super) async fn reset(
     let group = described(&cluster, name).await?;
     require_empty(&group, "reset the offsets")?;
     let known = Admin::new(&cluster).topic_index().await?;
-    let old = progress::of_group(&cluster, &group, &known).await?.offsets;
+    let old = progress::of_group(&cluster, &group).await?.offsets;
     let plan = Plan { group: &group, known: &known, old: &old, position };
     let scope = plan.scope(&params, &body)?;
     // In the reset itself the coordinator decides, for each partition.
