@@ -211,9 +211,10 @@ pub(super) fn consume_cached(bench: &Bench, rigs: &[Rig], size: usize) -> Result
     })
 }
 
-/// Each of 16 groups commits one offset after the other.
+/// Each of 16 groups commits one offset after the other, and then at a rate that both sides can keep.
 pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>> {
     const GROUPS: usize = 16;
+    const RATE: u32 = 4_000;
     let prepare = |rig| {
         let topic = Topic::create(rig, 1, &[])?;
         let connect = |index| {
@@ -231,33 +232,48 @@ pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>
         let start = Instant::now();
         loop {
             let (_, cost) =
-                measure(&rig.pids()?, || commit_for(&mut groups, &topic.name, bench.seconds / 2))?;
+                measure(&rig.pids()?, || commit_for(&mut groups, &topic.name, bench.seconds / 2, None))?;
             if cost.compiler < cost.elapsed / 10.0 || start.elapsed() > bench.warm {
                 return Ok((groups, topic));
             }
         }
     };
     bench.row("offset commits of 16 groups", rigs, prepare, |rig, (groups, topic), time| {
-        let (latencies, cost) = measure(&rig.pids()?, || commit_for(groups, &topic.name, time))?;
+        let (latencies, cost) = measure(&rig.pids()?, || commit_for(groups, &topic.name, time, None))?;
         let work = Work { records: latencies.len() as u64, ..Work::default() };
-        Ok(Run::default().with_throughput("", work, cost).with_latency("", &[99.0], latencies))
+        let paced = commit_for(groups, &topic.name, time, Some(RATE))?;
+        let run = Run::default().with_throughput("", work, cost).with_latency("", &[99.0], latencies);
+        Ok(run.with_latency("at 4,000 a second, ", &[99.0], paced))
     })
 }
 
-/// Commits offsets of each group on a thread of its own, and returns the latencies in milliseconds.
-fn commit_for(groups: &mut [(String, Client)], topic: &str, time: Duration) -> Result<Vec<f64>> {
-    let deadline = Instant::now() + time;
-    let commit = |(group, client): &mut (String, Client)| {
+/// Commits offsets of each group on a thread of its own, and returns the latencies in milliseconds. With a total `rate`, they count from
+/// the time at which a commit was due.
+fn commit_for(
+    groups: &mut [(String, Client)],
+    topic: &str,
+    time: Duration,
+    rate: Option<u32>,
+) -> Result<Vec<f64>> {
+    let (begin, count) = (Instant::now(), groups.len());
+    let commit = |index: usize, (group, client): &mut (String, Client)| {
+        #[cfg(target_os = "linux")]
+        rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1))?;
         let mut latencies = Vec::new();
-        while Instant::now() < deadline {
-            let start = Instant::now();
+        loop {
+            let number = (latencies.len() * count + index) as u64;
+            let due = rate.map_or_else(Instant::now, |rate| begin + Duration::from_secs(number) / rate);
+            if due >= begin + time {
+                return Ok(latencies);
+            }
+            thread::sleep(due.saturating_duration_since(Instant::now()));
             client.commit(group, topic, latencies.len() as i64)?;
-            latencies.push(start.elapsed().as_secs_f64() * 1e3);
+            latencies.push(due.elapsed().as_secs_f64() * 1e3);
         }
-        Ok(latencies)
     };
     thread::scope(|scope| {
-        let threads: Vec<_> = groups.iter_mut().map(|group| scope.spawn(|| commit(group))).collect();
+        let threads: Vec<_> =
+            (0..).zip(groups).map(|(index, group)| scope.spawn(move || commit(index, group))).collect();
         let joined = threads.into_iter().map(|it| it.join().map_err(|_| anyhow!("a group panicked"))?);
         Ok(joined.collect::<Result<Vec<_>>>()?.concat())
     })
