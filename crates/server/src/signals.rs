@@ -16,8 +16,8 @@ pub(crate) struct Signals {
 
 impl Signals {
     /// Installs the handler. After this call, the signals request a shutdown instead of terminating the
-    /// process.
-    pub(crate) fn listen() -> Signals {
+    /// process. A daemon ignores SIGHUP, as Apache Kafka's does.
+    pub(crate) fn listen(is_daemon: bool) -> Signals {
         let flag = Arc::new(AtomicBool::new(false));
         let (sender, received) = watch::channel(false);
         let (ready, listening) = std::sync::mpsc::channel::<()>();
@@ -27,6 +27,7 @@ impl Signals {
             let wait = async {
                 let (mut term, mut interrupt) =
                     (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+                let _hangup = is_daemon.then(|| signal(SignalKind::hangup())).transpose()?;
                 drop(ready);
                 tokio::select! {
                     _ = term.recv() => info!("SIGTERM: stopping"),

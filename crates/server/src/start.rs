@@ -133,7 +133,7 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     let log_dir = logging::start_server(&log_dirs(beside.as_deref()), config.node_id, console.as_deref())
         .map_err(|error| error.to_string())?;
     // Before the first log line, so that a signal that follows any of them causes a controlled shutdown.
-    let mut signals = Signals::listen();
+    let mut signals = Signals::listen(arguments.detached);
     for warning in &loaded.warnings {
         warn!("{warning}");
     }

@@ -33,7 +33,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     tiered::create_folder(dir, options.arguments)?;
     let ready = options.ready()?;
     logging::start(Some(&dir.join("server.log")), false).map_err(|e| e.to_string())?;
-    let mut signals = Signals::listen();
+    let mut signals = Signals::listen(false);
     let metadata_dir = config.dirs.metadata.clone();
     let Some(running) = start::start(config, &signals, "the configuration")? else { return Ok(()) };
     outln!("Ottla is ready in {} ms.\n", options.started.elapsed().as_millis());
