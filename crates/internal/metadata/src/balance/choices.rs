@@ -20,8 +20,10 @@ struct Queue<R> {
     /// How many of each broker's changes it includes.
     seen: [usize; 2],
     ranks: BTreeMap<usize, R>,
-    /// Each topic's surplus and partitions.
-    topics: BTreeMap<usize, (i64, BTreeSet<(R, usize)>)>,
+    /// By topic, rank and index.
+    partitions: BTreeSet<(usize, Option<R>, usize)>,
+    /// The surplus of each topic in `heads`.
+    surpluses: BTreeMap<usize, i64>,
     /// The first partition of each topic.
     heads: BTreeSet<(Reverse<i64>, (R, usize))>,
 }
@@ -59,7 +61,8 @@ impl<R: Ord + Copy> Choices<R> {
         let queue = self.queues.entry((from, to)).or_insert_with(|| Queue {
             seen: [0, changes[1].len()],
             ranks: BTreeMap::new(),
-            topics: BTreeMap::new(),
+            partitions: BTreeSet::new(),
+            surpluses: BTreeMap::new(),
             heads: BTreeSet::new(),
         });
         let seen = std::mem::replace(&mut queue.seen, changes.map(<[usize]>::len));
@@ -71,21 +74,23 @@ impl<R: Ord + Copy> Choices<R> {
 }
 
 impl<R: Ord + Copy> Queue<R> {
+    fn first(&self, topic: usize) -> Option<(R, usize)> {
+        let (_, rank, at) = self.partitions.range((topic, None, 0)..(topic + 1, None, 0)).next()?;
+        Some(((*rank)?, *at))
+    }
+
     fn update(&mut self, topic: usize, surplus: i64, at: usize, rank: Option<R>) {
-        let (old_surplus, mut partitions) = self.topics.remove(&topic).unwrap_or_default();
-        if let Some(first) = partitions.first() {
-            self.heads.remove(&(Reverse(old_surplus), *first));
+        if let Some((old_surplus, first)) = self.surpluses.remove(&topic).zip(self.first(topic)) {
+            self.heads.remove(&(Reverse(old_surplus), first));
         }
-        if let Some(old_rank) = self.ranks.remove(&at) {
-            partitions.remove(&(old_rank, at));
-        }
+        self.partitions.remove(&(topic, self.ranks.remove(&at), at));
         if let Some(rank) = rank {
             self.ranks.insert(at, rank);
-            partitions.insert((rank, at));
+            self.partitions.insert((topic, Some(rank), at));
         }
-        if let Some(first) = partitions.first() {
-            self.heads.insert((Reverse(surplus), *first));
-            self.topics.insert(topic, (surplus, partitions));
+        if let Some(first) = self.first(topic) {
+            self.heads.insert((Reverse(surplus), first));
+            self.surpluses.insert(topic, surplus);
         }
     }
 }
