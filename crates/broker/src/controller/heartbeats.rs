@@ -25,7 +25,7 @@ use crate::storage::dirs::Dir;
 
 /// The longest that the task sleeps.
 const MAX_SLEEP_MS: i64 = 3_600_000;
-/// The leader lease under default settings. Two heartbeats are sent in this time.
+/// The leader lease of a topic that is not pinned, under default settings. Two heartbeats are sent in this time.
 const SHORT_LEASE_MS: i16 = 1_500;
 
 /// The broker's lifecycle, and the means to wait for it.
@@ -74,8 +74,11 @@ impl Heartbeats {
             call(lifecycle, replicas.brokers().now_ms(), &Broker { replicas, image: replicas.image() });
         replicas.lifecycle().registered(lifecycle.epoch());
         for dir in replicas.dirs() {
-            dir.io().set_lease_until_ms(lifecycle.lease_until_ms(dir.id()));
-            dir.io().set_lease_waived(lifecycle.is_lease_waived(dir.id()));
+            for is_pinned in [false, true] {
+                let (id, io) = (dir.id(), dir.io());
+                io.lease(is_pinned)
+                    .set(lifecycle.lease_until_ms(id, is_pinned), lifecycle.is_lease_waived(id, is_pinned));
+            }
         }
         let progress = Progress {
             is_recovering: lifecycle.is_recovering(),
@@ -168,13 +171,11 @@ fn short_lease_ms(replicas: &ReplicaManager) -> Option<i16> {
 /// Returns this broker's registration, unless this controller cannot replace it early.
 fn registration_for_pins(replicas: &ReplicaManager, controller: i32) -> Option<Arc<image::Broker>> {
     let image = replicas.image();
-    let is_ottla = image
-        .controllers
-        .get(&controller)
-        .is_none_or(|it| it.features.contains_key(features::LOG_COMPARISON));
+    let takes_pins =
+        image.controllers.get(&controller).is_none_or(|it| it.features.contains_key(features::PINNING));
     image
         .broker(replicas.node_id())
-        .filter(|own| is_ottla && features::short_lease_ms(&image, own).is_some())
+        .filter(|own| takes_pins && features::short_lease_ms(&image, own).is_some())
         .cloned()
 }
 
@@ -238,11 +239,6 @@ impl LifecycleHost for Broker<'_> {
 
     fn pins(&self) -> usize {
         self.replicas.brokers().pins.needed()
-    }
-
-    fn peer_silence_ms(&self) -> Option<i64> {
-        let brokers = self.replicas.brokers();
-        brokers.links.last_silence_ms(brokers.now_ms())
     }
 
     fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool {

@@ -4,7 +4,8 @@
 //! 1. It has had no heartbeat for so long that the broker's leader lease has ended.
 //! 2. The broker does not respond to ApiVersions on a new connection. A busy broker does, and so does one whose disk is stalled. This also
 //!    protects the brokers from a controller that was itself paused.
-//! 3. Another broker has replication connections with it that are all silent, and no broker has one with traffic.
+//! 3. Another broker has replication connections with it that are all silent, and no broker has one with traffic. A controller that reaches none
+//!    of the other brokers may be the one that is cut off, so its own node is then no witness.
 //!
 //! The broker then counts as [dead](super::broker_liveness), until its next heartbeat. It keeps the leaderships of the topics that it
 //! has pinned (`partition/pins`).
@@ -61,7 +62,11 @@ pub(crate) async fn run(controller: Arc<ControllerHost>) {
 async fn fence_if_silent(controller: &ControllerHost, late: Vec<(i32, i64)>) {
     let (replicas, own) = (&controller.replicas, controller.replicas.node_id());
     let mut reports: Vec<_> = query_peers(replicas, None).join_all().await.into_iter().flatten().collect();
-    reports.push((own, peer_features(replicas).collect()));
+    let has_others =
+        replicas.image().brokers.values().filter(|it| it.is_active() && it.id != own).count() > 1;
+    if !reports.is_empty() || !has_others {
+        reports.push((own, peer_features(replicas).collect()));
+    }
     for (id, epoch) in late {
         let Some(witnesses) = witnesses(id, &reports) else { continue };
         let fenced = controller

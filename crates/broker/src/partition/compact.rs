@@ -52,7 +52,7 @@ impl ReplicaOwner for CleanerAccess<'_> {
 impl Partition {
     /// See [`ReplicaOwner::is_fully_replicated`].
     pub(super) fn is_fully_replicated(&self) -> bool {
-        let has_lease = self.brokers.now_ms() < self.io.load().lease_until_ms();
+        let has_lease = self.brokers.now_ms() < self.io.load().lease(false).until_ms();
         self.brokers.is_fully_replicated(self.topic_id, self.index, has_lease)
     }
 

@@ -1,5 +1,6 @@
 //! This broker's replication connections, in both directions. The exit of a process closes all of its connections, so an open one
 //! shows the controller that the other broker has not exited (see [`crate::controller::broker_liveness`]).
+//! An open one without traffic shows that it is [silent](crate::controller::silent_brokers).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -1,5 +1,6 @@
 //! A copy of a partition's state that can be read while its lock is held during blocking disk I/O.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -66,6 +67,8 @@ pub(super) struct Summary {
     pub(super) last_stable_offset: i64,
     /// The offset after the last record that this leader acknowledged under its lease.
     acknowledged_end: i64,
+    /// The same for the earlier leaderships of this replica, until those records are committed or lost.
+    former_acknowledged_end: i64,
     /// The high watermark in the last Fetch response.
     pub(super) leader_high_watermark: i64,
     /// The log's size and segment count and the leader's metrics, as of the last time that they were asked for.
@@ -84,7 +87,8 @@ impl Summary {
 
     pub(super) fn update(&mut self, replica: &Replica) {
         if replica.leader().is_none() {
-            self.acknowledged_end = 0;
+            self.former_acknowledged_end =
+                self.former_acknowledged_end.max(std::mem::take(&mut self.acknowledged_end));
         }
         self.damage = Damage::of(replica);
         let Some(log) = replica.log() else { return self.role = Role::Closed };
@@ -101,6 +105,14 @@ impl Summary {
         (self.tier_hold, self.lacks_remote_epochs) = (replica.tier_hold(), log.lacks_remote_epochs());
         self.local_start = log.is_tiered().then(|| log.local_log_start());
         (self.high_watermark, self.last_stable_offset) = (log.high_watermark(), log.last_stable_offset());
+    }
+
+    /// Returns the offsets up to the last acknowledged record, once a truncation has removed that.
+    fn take_loss(&mut self) -> Option<Range<i64>> {
+        if (self.high_watermark + 1..=self.log_end).contains(&self.former_acknowledged_end) {
+            return None;
+        }
+        Some(self.log_end..std::mem::take(&mut self.former_acknowledged_end)).filter(|lost| !lost.is_empty())
     }
 
     pub(super) fn measure(&mut self, replica: &Replica) {
@@ -128,7 +140,12 @@ impl Drop for PendingResignation {
 
 impl Partition {
     pub(super) fn update_summary(&self, state: &State) {
-        self.summary.lock().update(&state.replica);
+        let mut summary = self.summary.lock();
+        summary.update(&state.replica);
+        if let Some(offsets) = summary.take_loss() {
+            drop(summary);
+            self.note_loss(offsets);
+        }
     }
 
     /// Returns the ends of the log's epochs, unless the partition is closed or its lock is busy.
@@ -230,8 +247,9 @@ impl Partition {
     /// Returns whether the leader's lease holds or is waived.
     pub(super) fn has_lease(&self) -> bool {
         let (io, now_ms) = (self.io.load(), self.brokers.now_ms());
-        let is_held = now_ms < io.lease_until_ms() && self.brokers.controller_contact.is_open(now_ms);
-        is_held || io.is_lease_waived()
+        let lease = io.lease(self.is_pinned.load(Ordering::Relaxed));
+        let is_held = now_ms < lease.until_ms() && self.brokers.controller_contact.is_open(now_ms);
+        is_held || lease.is_waived()
     }
 
     /// Returns whether the records of `leader_epoch` before offset `end` may be acknowledged although no follower has them,
@@ -241,7 +259,7 @@ impl Partition {
         // `has_unreplicated_acks` sees everything that it covered.
         let mut summary = self.summary.lock();
         let is_leader = matches!(summary.role, Role::Leader { epoch, .. } if epoch == leader_epoch);
-        let is_safe = || self.pin() || self.io.load().is_lease_waived();
+        let is_safe = || self.pin() || self.io.load().lease(false).is_waived();
         let acknowledges = is_leader && is_safe() && self.has_lease() && !self.has_pending_resignation();
         if acknowledges {
             summary.acknowledged_end = summary.acknowledged_end.max(end);

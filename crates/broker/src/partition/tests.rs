@@ -226,15 +226,20 @@ fn a_former_leader_truncates_unreplicated_records_and_lowers_its_recovery_point(
         two.fetch(&one).unwrap();
         three.fetch(&one).unwrap();
     }
-    one.append(1, "alone");
+    let acknowledged = one.append(1, "alone");
+    one.partition.io().lease(true).set(i64::MAX, false);
+    assert!(one.partition.acknowledges_by_lease(1, acknowledged));
+    let notices = || one.partition.brokers.waits.notices(0, |_, _| false).concat();
     let point = CheckpointEntry { topic: "t".into(), partition: 0, offset: one.end() };
     assert!(one.dir.write_checkpoint(CheckpointKind::RecoveryPoint, vec![point], one.dir.truncations()));
     two.lead(2, &[2, 3]);
     two.append(2, "new");
     two.append(2, "newer");
     one.follow(&two, 2);
+    assert_eq!(notices(), "");
     one.fetch(&two).unwrap();
     assert_eq!(one.end(), common, "cut to where the logs part");
+    assert!(notices().contains(&format!("offsets {common} to {common};")), "{}", notices());
     let points = one.dir.log().read_checkpoint(CheckpointKind::RecoveryPoint).unwrap();
     assert_eq!(
         points[0].offset, 0,

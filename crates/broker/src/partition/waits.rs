@@ -1,6 +1,8 @@
 //! Reports the waits that protect the guarantee, where Apache Kafka would serve. Each is logged, and is a health notice while it lasts.
+//! A loss of `acks=1` records is reported in the same way.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use parking_lot::Mutex;
 use tracing::warn;
@@ -14,6 +16,8 @@ const REPORT_AFTER_MS: i64 = 5_000;
 const FORGET_AFTER_MS: i64 = 35_000;
 /// The longest pause within a series that is not reported yet.
 const SERIES_PAUSE_MS: i64 = 5_000;
+/// For how long a loss is a health notice.
+const LOSS_NOTICE_MS: i64 = 3_600_000;
 
 /// A reason why requests fail with a retriable error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +76,8 @@ pub(crate) struct Waits {
     series: Mutex<BTreeMap<Wait, Series>>,
     /// The partitions whose compaction has kept expired tombstones or markers, with their names.
     kept_tombstones: Mutex<BTreeMap<(Uuid, i32), String>>,
+    /// The time and the notice of the last loss.
+    loss: Mutex<Option<(i64, String)>>,
 }
 
 impl Waits {
@@ -91,7 +97,7 @@ impl Waits {
     }
 
     /// Returns the health notices. `keeps_tombstones` tells whether a partition's compaction would still keep them.
-    fn notices(&self, now_ms: i64, keeps_tombstones: impl Fn(Uuid, i32) -> bool) -> Vec<String> {
+    pub(super) fn notices(&self, now_ms: i64, keeps_tombstones: impl Fn(Uuid, i32) -> bool) -> Vec<String> {
         let mut notices: Vec<String> = {
             let series = self.series.lock();
             series.values().filter(|it| !it.has_ended(now_ms)).filter_map(|it| it.notice.clone()).collect()
@@ -99,6 +105,8 @@ impl Waits {
         let mut kept = self.kept_tombstones.lock();
         kept.retain(|(topic_id, index), _| keeps_tombstones(*topic_id, *index));
         notices.extend(kept.values().next().map(|first| tombstone_notice(first, kept.len() - 1)));
+        let loss = self.loss.lock().clone();
+        notices.extend(loss.filter(|(at_ms, _)| now_ms - at_ms < LOSS_NOTICE_MS).map(|(_, notice)| notice));
         notices
     }
 }
@@ -126,6 +134,19 @@ impl Partition {
     #[cold]
     pub(crate) fn note_wait(&self, wait: Wait) {
         self.brokers.waits.note(wait, self.brokers.now_ms(), self);
+    }
+
+    /// Notes that a truncation has removed records which this broker acknowledged as the leader.
+    #[cold]
+    pub(super) fn note_loss(&self, offsets: Range<i64>) {
+        let notice = format!(
+            "records that were acknowledged with acks=1 are lost: the new leader of {self:?} lacks this broker's offsets {} to {}; \
+             send them again, and use acks=all for records that must survive a failover",
+            offsets.start,
+            offsets.end - 1
+        );
+        warn!("{notice}");
+        *self.brokers.waits.loss.lock() = Some((self.brokers.now_ms(), notice));
     }
 
     /// Notes whether a compaction has kept expired tombstones or markers.

@@ -29,10 +29,31 @@ pub(crate) struct DirIo {
     pub(super) writeback: DiskPool,
     queued_bytes: AtomicUsize,
     max_queued_bytes: AtomicUsize,
-    /// The end of the lease of the leaders in this directory, by the clock of the broker registry.
-    lease_until_ms: AtomicI64,
-    /// Whether they acknowledge `acks=1` without a lease, because no controller responds.
-    is_lease_waived: AtomicBool,
+    /// The leases of the leaders in this directory: in the topics that are not pinned, and in those that are.
+    leases: [Lease; 2],
+}
+
+/// A leader lease, as the broker's lifecycle has last published it.
+pub(crate) struct Lease {
+    /// Its end, by the clock of the broker registry.
+    until_ms: AtomicI64,
+    /// Whether `acks=1` is acknowledged without it, because no controller responds.
+    is_waived: AtomicBool,
+}
+
+impl Lease {
+    pub(crate) fn until_ms(&self) -> i64 {
+        self.until_ms.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_waived(&self) -> bool {
+        self.is_waived.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set(&self, until_ms: i64, is_waived: bool) {
+        self.until_ms.store(until_ms, Ordering::Release);
+        self.is_waived.store(is_waived, Ordering::Release);
+    }
 }
 
 /// Memory for records that wait for the directory. Dropping it releases the memory.
@@ -53,8 +74,7 @@ impl Default for DirIo {
             writeback: DiskPool::new("disk-writeback", 1),
             queued_bytes: AtomicUsize::new(0),
             max_queued_bytes: AtomicUsize::new(usize::MAX),
-            lease_until_ms: AtomicI64::new(i64::MIN),
-            is_lease_waived: AtomicBool::new(false),
+            leases: std::array::from_fn(|_| Lease { until_ms: i64::MIN.into(), is_waived: false.into() }),
         }
     }
 }
@@ -104,20 +124,8 @@ impl DirIo {
         self.queued_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn lease_until_ms(&self) -> i64 {
-        self.lease_until_ms.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn set_lease_until_ms(&self, until_ms: i64) {
-        self.lease_until_ms.store(until_ms, Ordering::Release);
-    }
-
-    pub(crate) fn is_lease_waived(&self) -> bool {
-        self.is_lease_waived.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn set_lease_waived(&self, is_waived: bool) {
-        self.is_lease_waived.store(is_waived, Ordering::Release);
+    pub(crate) fn lease(&self, is_pinned: bool) -> &Lease {
+        &self.leases[usize::from(is_pinned)]
     }
 
     /// Waits until all queued work is done. Later work is dropped.

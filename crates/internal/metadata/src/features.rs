@@ -21,6 +21,8 @@ pub const STATIC_MIN_ISR: &str = "ottla.min.insync.replicas";
 /// A broker that may be replaced soon after it falls silent registers the length of its leader lease, in milliseconds, as the highest
 /// level of this feature, which is never finalized.
 pub const SHORT_LEASE: &str = "ottla.lease.ms";
+/// The feature of the controllers that respect [pins](pin). It is never finalized.
+pub const PINNING: &str = "ottla.pinning";
 /// The start of the features with which such a broker keeps the leaderships of a topic for its whole session. The topic's ID follows,
 /// or `*` for all topics.
 const PIN: &str = "ottla.pinned=";
@@ -321,7 +323,7 @@ pub fn supported_by(offer: FeatureSet) -> BTreeMap<String, LevelRange> {
     names.map(|name| (name.to_owned(), offer.range(name))).collect_btree()
 }
 
-/// Returns [`supported`], [`IMPORT`] and [`LOG_COMPARISON`] in the form of a BrokerRegistration request.
+/// Returns [`supported`], [`IMPORT`], [`LOG_COMPARISON`] and [`PINNING`] in the form of a BrokerRegistration request.
 pub fn registered() -> Vec<broker_registration_request::Feature> {
     registered_by(FeatureSet::Finished)
 }
@@ -333,8 +335,9 @@ pub fn registered_by(offer: FeatureSet) -> Vec<broker_registration_request::Feat
         min_supported_version: range.min,
         max_supported_version: range.max,
     };
-    let own =
-        [(IMPORT.to_owned(), IMPORT_LEVELS), (LOG_COMPARISON.to_owned(), LevelRange { min: 0, max: 1 })];
+    let flag = LevelRange { min: 0, max: 1 };
+    let own = [(IMPORT, IMPORT_LEVELS), (LOG_COMPARISON, flag), (PINNING, flag)]
+        .map(|(name, levels)| (name.to_owned(), levels));
     supported_by(offer).into_iter().chain(own).map(feature).collect()
 }
 

@@ -7,7 +7,14 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::partition::delayed_produce::DelayedProduce;
+use crate::storage::dir_io::DirIo;
 use crate::storage::nonblocking::{Obstacle, RequestError, Retry};
+
+fn set_lease(io: &DirIo, until_ms: i64) {
+    for is_pinned in [false, true] {
+        io.lease(is_pinned).set(until_ms, false);
+    }
+}
 
 const CONSUMER: Requester = Requester::Consumer { read_committed: false };
 
@@ -185,17 +192,17 @@ async fn acks_1_waits_for_the_isr_or_the_lease() {
         DelayedProduce::new((leader.clone(), appended), 1, (0, 0))
     };
     let unleased = || {
-        io.set_lease_until_ms(i64::MIN);
+        set_lease(&io, i64::MIN);
         produce().expect("no follower has the record").wait(far_off())
     };
     let replicated = unleased();
-    io.set_lease_until_ms(i64::MAX);
+    set_lease(&io, i64::MAX);
     assert!(produce().is_none(), "the lease holds");
     assert!(leader.has_unreplicated_acks());
-    io.set_lease_until_ms(i64::MIN);
+    set_lease(&io, i64::MIN);
     assert_eq!(replicated.await, Ok(()));
     let renewed = unleased();
-    io.set_lease_until_ms(i64::MAX);
+    set_lease(&io, i64::MAX);
     assert_eq!(renewed.await, Ok(()));
     let contact = &leader.brokers.controller_contact;
     contact.set(Some(ottla_client::SocketProbe::default()));
@@ -205,7 +212,7 @@ async fn acks_1_waits_for_the_isr_or_the_lease() {
     let deposed = unleased();
     assert!(!leader.has_unreplicated_acks(), "the last record is not acknowledged");
     let _resignation = leader.begin_resignation();
-    io.set_lease_until_ms(i64::MAX);
+    set_lease(&io, i64::MAX);
     assert_eq!(deposed.await, Err(ErrorCode::NotLeaderOrFollower));
 }
 
@@ -225,7 +232,7 @@ fn a_sequence_gap_is_final_only_with_the_lease_or_without_followers() {
     let (_paths, [one, _, _]) = three();
     one.lead(1, &[1, 2]);
     let leader = &one.partition;
-    leader.io().set_lease_until_ms(i64::MIN);
+    set_lease(&leader.io(), i64::MIN);
     assert_eq!(produce(leader, 0), Ok(0));
     assert_eq!(produce(leader, 9), Err(ErrorCode::NotLeaderOrFollower), "a successor may have 1 to 8");
     assert_eq!(
@@ -233,11 +240,11 @@ fn a_sequence_gap_is_final_only_with_the_lease_or_without_followers() {
         (Ok(0), Ok(1)),
         "retries and next batches need no lease"
     );
-    leader.io().set_lease_until_ms(i64::MAX);
+    set_lease(&leader.io(), i64::MAX);
     assert_eq!(produce(leader, 9), Err(ErrorCode::OutOfOrderSequenceNumber));
 
     let (_path, alone) = led(1);
-    alone[0].io().set_lease_until_ms(i64::MIN);
+    set_lease(&alone[0].io(), i64::MIN);
     assert_eq!(produce(&alone[0], 0), Ok(1));
     assert_eq!(produce(&alone[0], 9), Err(ErrorCode::OutOfOrderSequenceNumber));
 }

@@ -157,7 +157,7 @@ impl Driver {
     fn poll(&mut self) {
         let (store, replicas) = (&self.store, &self.store.replicas);
         let now_ms = replicas.brokers().now_ms();
-        let has_session = replicas.dirs().iter().any(|dir| now_ms < dir.io().lease_until_ms());
+        let has_session = replicas.dirs().iter().any(|dir| now_ms < dir.io().lease(false).until_ms());
         let effects = self.protocol.poll(store.now_ms(), has_session);
         // Before the effects, one of which may empty the copy.
         let lease_end_ms = self.protocol.lease_end_ms();

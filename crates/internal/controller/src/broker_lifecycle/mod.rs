@@ -44,8 +44,8 @@ pub struct LifecycleSettings {
     pub broker_id: i32,
     /// `broker.session.timeout.ms`
     pub session_timeout_ms: i64,
-    /// The length of the lease, if the broker registers it so that it is replaced soon after it falls silent. Otherwise the lease lasts half
-    /// a session.
+    /// The length of the lease in topics that are not pinned, if the broker registers it so that it is replaced soon after it falls silent.
+    /// Every other lease lasts half a session.
     pub short_lease_ms: Option<i16>,
     /// `initial.broker.registration.timeout.ms`. It limits only the registration; log recovery has no time limit.
     pub registration_timeout_ms: i64,
@@ -102,9 +102,6 @@ pub trait LifecycleHost {
 
     /// Returns a number that grows whenever the registration needs another [pin](ottla_metadata::features::pin).
     fn pins(&self) -> usize;
-
-    /// Returns the last time at which another broker was silent on a replication connection.
-    fn peer_silence_ms(&self) -> Option<i64>;
 
     /// Returns whether the broker has acknowledged records of a partition that are still above its high watermark.
     fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool;
@@ -269,15 +266,19 @@ impl BrokerLifecycle {
     /// Returns the time before which the leaders in a log directory may acknowledge records that only they have. Apply
     /// it before sending a request that [`BrokerLifecycle::poll`] returned.
     #[must_use]
-    pub fn lease_until_ms(&self, dir: Uuid) -> i64 {
-        self.lease.until_ms(dir)
+    pub fn lease_until_ms(&self, dir: Uuid, is_pinned: bool) -> i64 {
+        self.lease.until_ms(dir, self.lease_ms(is_pinned))
     }
 
     /// Returns whether the leaders in a log directory may acknowledge such records without a lease, because no controller responds.
     /// Apply it together with [`BrokerLifecycle::lease_until_ms`].
     #[must_use]
-    pub fn is_lease_waived(&self, dir: Uuid) -> bool {
-        matches!(self.phase, Phase::Running) && !self.waits_for_followers() && self.lease.is_waived(dir)
+    pub fn is_lease_waived(&self, dir: Uuid, is_pinned: bool) -> bool {
+        let is_short = !is_pinned && self.settings.short_lease_ms.is_some();
+        let patience_ms = if is_short { self.settings.session_timeout_ms } else { 0 };
+        matches!(self.phase, Phase::Running)
+            && !self.waits_for_followers()
+            && self.lease.is_waived(dir, patience_ms)
     }
 
     /// Returns whether the outcome of request `id` is still needed.
@@ -436,7 +437,7 @@ impl BrokerLifecycle {
     fn usual_pause_ms(&self, now_ms: i64, dirs: &[(Uuid, DirState)], host: &impl LifecycleHost) -> i64 {
         let id = self.settings.broker_id;
         let mut brokers = host.image().brokers.values();
-        let limit_ms = if !self.lease.is_held(now_ms) || dirs != self.reported {
+        let limit_ms = if !self.lease.is_held(now_ms, self.lease_ms(false)) || dirs != self.reported {
             URGENT_INTERVAL_MS
         } else if dirs.iter().any(|(_, state)| *state == DirState::Unwritable) {
             OFFER_INTERVAL_MS
@@ -446,28 +447,21 @@ impl BrokerLifecycle {
         } else {
             i64::MAX
         };
-        host.heartbeat_interval_ms().min(limit_ms).min(self.lease_ms() / 2).max(1)
+        host.heartbeat_interval_ms().min(limit_ms).min(self.lease_ms(false) / 2).max(1)
     }
 
     /// The other half of a session covers a deposed controller that still responds, while its successor's session runs.
-    fn lease_ms(&self) -> i64 {
-        self.settings.short_lease_ms.map_or(self.settings.session_timeout_ms / 2, i64::from)
+    fn lease_ms(&self, is_pinned: bool) -> i64 {
+        self.settings
+            .short_lease_ms
+            .filter(|_| !is_pinned)
+            .map_or(self.settings.session_timeout_ms / 2, i64::from)
     }
 
     /// Notes a request that no active controller has responded to. If the heartbeats simply stop getting responses, a long lease is
     /// waived before it expires. If their connection breaks, a proxy has one heartbeat interval to restart.
     fn controller_unreachable(&mut self, now_ms: i64, host: &impl LifecycleHost) {
-        let session_ms = self.settings.session_timeout_ms;
-        let usual_ms = host.heartbeat_interval_ms().min(session_ms / 4);
-        let patience_ms = match self.settings.short_lease_ms {
-            None => usual_ms,
-            Some(_) if host.peer_silence_ms().is_some_and(|at_ms| self.lease.was_unanswered_at(at_ms)) => {
-                session_ms
-            }
-            // The silence of a peer takes that long to show.
-            Some(lease_ms) => usual_ms.max(lease_ms.into()),
-        };
-        self.lease.unanswered(now_ms, patience_ms);
+        self.lease.unanswered(now_ms, host.heartbeat_interval_ms().min(self.lease_ms(true) / 2));
     }
 
     fn heartbeat(
@@ -606,7 +600,7 @@ impl BrokerLifecycle {
         // A broker that has not caught up may have lost a leadership without knowing it.
         let is_current = response.is_caught_up || mutant::is("lease-ignores-metadata-lag");
         match is_current && !response.is_fenced && self.drains_until_ms.is_none() {
-            true => self.lease.renew(self.lease_ms()),
+            true => self.lease.renew(),
             false => self.lease.revoke(),
         }
         if !self.has_joined {

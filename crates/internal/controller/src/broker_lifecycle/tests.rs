@@ -12,7 +12,6 @@ struct Host {
     image: Image,
     states: [DirState; 2],
     has_unreplicated_acks: bool,
-    peer_silence_ms: Option<i64>,
     pins: usize,
 }
 
@@ -39,10 +38,6 @@ impl LifecycleHost for Host {
 
     fn pins(&self) -> usize {
         self.pins
-    }
-
-    fn peer_silence_ms(&self) -> Option<i64> {
-        self.peer_silence_ms
     }
 
     fn has_unreplicated_acks(&self, _: Uuid, _: i32) -> bool {
@@ -92,7 +87,7 @@ impl Broker {
             image: delta.after().clone(),
             states: [DirState::Online; 2],
             has_unreplicated_acks: false,
-            peer_silence_ms: None,
+
             pins: 0,
         };
         Broker { lifecycle: BrokerLifecycle::new(LifecycleSettings::new(1), 0), host, now_ms: 0 }
@@ -144,11 +139,11 @@ impl Broker {
     }
 
     fn waivers(&self) -> [bool; 2] {
-        DIRS.map(|dir| self.lifecycle.is_lease_waived(dir))
+        DIRS.map(|dir| self.lifecycle.is_lease_waived(dir, true))
     }
 
     fn leases(&self) -> [bool; 2] {
-        DIRS.map(|dir| self.now_ms < self.lifecycle.lease_until_ms(dir))
+        DIRS.map(|dir| self.now_ms < self.lifecycle.lease_until_ms(dir, true))
     }
 }
 
@@ -371,22 +366,23 @@ fn the_last_member_of_the_isr_waits_for_an_eligible_leader_replica() {
 }
 
 #[test]
-fn a_broker_that_may_be_cut_off_waives_a_short_lease_only_after_a_session() {
-    let waived_after_ms = |silence_ms: i64| {
-        let mut broker = Broker::starting();
-        broker.lifecycle.settings.short_lease_ms = Some(1_500);
-        broker.register(ErrorCode::None);
-        broker.heartbeat(true);
-        let start_ms = broker.now_ms;
-        assert_eq!(broker.lifecycle.lease_until_ms(DIRS[0]), start_ms + 1_500);
-        broker.host.peer_silence_ms = Some(start_ms + silence_ms);
-        while !broker.lifecycle.is_lease_waived(DIRS[0]) {
+fn only_a_topic_without_a_pin_has_the_short_lease_and_waits_a_session_for_the_waiver() {
+    let mut broker = Broker::starting();
+    broker.lifecycle.settings.short_lease_ms = Some(1_500);
+    broker.register(ErrorCode::None);
+    broker.heartbeat(true);
+    let start_ms = broker.now_ms;
+    let lengths =
+        [false, true].map(|is_pinned| broker.lifecycle.lease_until_ms(DIRS[0], is_pinned) - start_ms);
+    assert_eq!(lengths, [1_500, 4_500]);
+    let mut waived_after_ms = |is_pinned| {
+        while !broker.lifecycle.is_lease_waived(DIRS[0], is_pinned) {
             broker.time_out();
         }
         broker.now_ms - start_ms
     };
-    assert_eq!(waived_after_ms(-1), 2_750, "only the controllers are silent");
-    assert!((9_750..12_000).contains(&waived_after_ms(1_000)));
+    assert_eq!(waived_after_ms(true), 2_750, "before its lease ends");
+    assert!((9_750..12_000).contains(&waived_after_ms(false)));
 }
 
 #[test]

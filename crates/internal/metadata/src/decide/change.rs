@@ -143,7 +143,14 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     fn is_acceptable(&self, broker: i32) -> bool {
-        (self.acceptable)(broker) && self.has_online_dir(broker)
+        ((self.acceptable)(broker) || self.is_kept_leader(broker)) && self.has_online_dir(broker)
+    }
+
+    /// Returns whether a silent broker has [kept](View::fence_lost_broker) this leadership, and the change is about another broker.
+    fn is_kept_leader(&self, broker: i32) -> bool {
+        broker == self.partition.leader
+            && self.isr.contains(&broker)
+            && self.view.image.broker(broker).is_some_and(|it| it.in_controlled_shutdown && !it.fenced)
     }
 
     fn has_online_dir(&self, broker: i32) -> bool {

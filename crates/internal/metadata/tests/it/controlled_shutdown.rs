@@ -2,6 +2,7 @@
 
 use crate::support::Cluster;
 use ottla_metadata::decide::BrokerState;
+use ottla_metadata::features;
 use ottla_protocol::messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 
 fn shut_down(cluster: &mut Cluster, id: i32, want_fence: bool) -> bool {
@@ -32,6 +33,25 @@ fn a_lost_broker_is_fenced_with_the_last_one_that_stops() {
     let decision = cluster.controller.fence_lost_broker(2, epoch);
     assert!(cluster.run(decision) && shut_down(&mut cluster, 1, false));
     assert!(listed(&cluster).is_empty());
+    cluster.check();
+}
+
+#[test]
+fn a_silent_broker_keeps_a_pinned_topic_when_another_one_leaves_the_isr() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
+    let topic = cluster.create_on("pinned", &[&[1, 2, 3]], &[]);
+    cluster.create_on("other", &[&[1, 2, 3]], &[]);
+    cluster.controller.settings_mut().stale_grant_ms = Some(500);
+    let mut request = cluster.registration(1);
+    request.features.extend([features::short_lease(1_500), features::pin(Some(topic))]);
+    let epoch = cluster.register(&request).broker_epoch;
+    let decision = cluster.controller.fence_silent_broker(1, epoch, i64::MAX);
+    assert!(cluster.run(decision));
+    shut_down(&mut cluster, 2, true);
+    assert_eq!(cluster.state("pinned"), (Some(1), vec![1, 3], vec![]));
+    assert_eq!(cluster.state("other").0, Some(3));
+    cluster.expire_except(&[3]);
+    assert_eq!(cluster.state("pinned").0, Some(3));
     cluster.check();
 }
 

@@ -27,6 +27,8 @@ use super::world::World;
 const HEARTBEAT_INTERVAL_MS: i64 = 400;
 /// The timeout of one attempt to reach the controller.
 const REQUEST_TIMEOUT_MS: i64 = 1_500;
+/// The broker that keeps its leaderships when it is silent.
+const PINNED_BROKER: i32 = 2;
 
 /// What all partitions of a broker process share.
 #[derive(Debug, Default)]
@@ -123,9 +125,8 @@ impl LifecycleHost for Broker<'_> {
                 features::registered(),
                 vec![features::static_min_isr(self.min_isr)],
                 self.short_lease_ms.map(features::short_lease).into_iter().collect(),
-                // One broker keeps its leaderships when it is silent.
                 self.short_lease_ms
-                    .filter(|_| self.id == 2)
+                    .filter(|_| self.id == PINNED_BROKER)
                     .map(|_| features::pin(None))
                     .into_iter()
                     .collect(),
@@ -153,10 +154,6 @@ impl LifecycleHost for Broker<'_> {
         0
     }
 
-    fn peer_silence_ms(&self) -> Option<i64> {
-        None
-    }
-
     fn has_unreplicated_acks(&self, topic_id: Uuid, index: i32) -> bool {
         self.partitions
             .get(&(topic_id, index))
@@ -180,8 +177,8 @@ impl Node {
             &Broker { id, incarnation_id, previous_epoch, min_isr, short_lease_ms, image, partitions, dir },
         );
         (lifecycle.epoch, lifecycle.serving) = (lifecycle.machine.epoch(), lifecycle.machine.has_joined());
-        lifecycle.shared.lease_until_ms.set(lifecycle.machine.lease_until_ms(dir.0));
-        lifecycle.shared.is_lease_waived.set(lifecycle.machine.is_lease_waived(dir.0));
+        lifecycle.shared.lease_until_ms.set(lifecycle.machine.lease_until_ms(dir.0, id == PINNED_BROKER));
+        lifecycle.shared.is_lease_waived.set(lifecycle.machine.is_lease_waived(dir.0, id == PINNED_BROKER));
         Some(result)
     }
 }
