@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Background, LIMIT, expect_failure, own_config, run_command, run_ok, scratch, script};
 use crate::dist;
@@ -20,7 +21,10 @@ use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("from any directory, through links, with spaces, by sh and bash", anywhere);
-    tally.check("-daemon: returns when it serves; LOG_DIR; the stop script ends it", daemon);
+    tally.check(
+        "-daemon: returns when it serves; LOG_DIR; it ignores SIGHUP; the stop script ends it",
+        daemon,
+    );
     tally.check("-daemon that cannot start: exit 1 with the reason", daemon_refused);
     tally.check("the stop script with nothing to stop", || {
         // Use an unused node id, so that the script cannot stop an unrelated server.
@@ -117,6 +121,9 @@ fn daemon() -> Result<()> {
     ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves when the launcher returns");
     let out = fs::read_to_string(logs.join("kafkaServer.out")).context("logs/kafkaServer.out")?;
     ensure!(out.contains("Kafka Server started"), "its line in kafkaServer.out: {out}");
+    let server =
+        ottla_platform::processes_with_argument(&file.display().to_string()).pop().context("its process")?;
+    kill_process(Pid::from_raw(server.pid.try_into()?).context("its id")?, Signal::HUP)?;
     run_ok(script("kafka-server-stop.sh").arg(format!("--node-id={node}")))?;
     let start = Instant::now();
     while frame::brokers(ports[0], Duration::from_secs(1)).is_ok()

@@ -22,7 +22,7 @@ pub struct Stalls {
 
 /// Freezes the active controller or another node once the cluster has run for `delay`, and returns when it is back in sync.
 pub fn freeze(rig: &mut Rig, is_controller: bool, delay: Duration) -> Result<Stalls> {
-    let (controller, _) =
+    let (_, controller) =
         wait_for("a controller", || rig.node(1).client()?.quorum_leader()?.context("there is none"))?;
     let frozen = if is_controller { controller } else { controller % 3 + 1 };
     let [next, last] = [frozen % 3 + 1, (frozen + 1) % 3 + 1];

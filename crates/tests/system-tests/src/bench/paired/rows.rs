@@ -1,5 +1,6 @@
 //! The rows that compare Ottla with Apache Kafka or with another Ottla binary.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
@@ -211,10 +212,10 @@ pub(super) fn consume_cached(bench: &Bench, rigs: &[Rig], size: usize) -> Result
     })
 }
 
-/// Each of 16 groups commits one offset after the other, and then at a rate that both sides can keep.
+/// Each of 16 groups commits one offset after the other, and then at half of the slowest side's rate.
 pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>> {
     const GROUPS: usize = 16;
-    const RATE: u32 = 4_000;
+    let lowest_rate = Cell::new(u32::MAX);
     let prepare = |rig| {
         let topic = Topic::create(rig, 1, &[])?;
         let connect = |index| {
@@ -231,9 +232,10 @@ pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>
         // The cluster's warm-up has not used the group coordinator.
         let start = Instant::now();
         loop {
-            let (_, cost) =
+            let (commits, cost) =
                 measure(&rig.pids()?, || commit_for(&mut groups, &topic.name, bench.seconds / 2, None))?;
             if cost.compiler < cost.elapsed / 10.0 || start.elapsed() > bench.warm {
+                lowest_rate.set(lowest_rate.get().min((commits.len() as f64 / cost.elapsed) as u32));
                 return Ok((groups, topic));
             }
         }
@@ -241,9 +243,9 @@ pub(super) fn commits(bench: &Bench, rigs: &mut [Rig]) -> Result<Vec<Comparison>
     bench.row("offset commits of 16 groups", rigs, prepare, |rig, (groups, topic), time| {
         let (latencies, cost) = measure(&rig.pids()?, || commit_for(groups, &topic.name, time, None))?;
         let work = Work { records: latencies.len() as u64, ..Work::default() };
-        let paced = commit_for(groups, &topic.name, time, Some(RATE))?;
+        let paced = commit_for(groups, &topic.name, time, Some(lowest_rate.get().div_ceil(2)))?;
         let run = Run::default().with_throughput("", work, cost).with_latency("", &[99.0], latencies);
-        Ok(run.with_latency("at 4,000 a second, ", &[99.0], paced))
+        Ok(run.with_latency("at the same rate, ", &[99.0], paced))
     })
 }
 
