@@ -121,7 +121,7 @@ async fn group_history(call: Call, parameters: GroupHistoryParameters) -> Result
     call.brokers().await?;
     let (sampler, group) = (&call.caller.lag_sampler, parameters.group);
     // Only a known group is marked as viewed, which bounds the stored ids.
-    let is_known = sampler.recent().await.is_some_and(|it| it.group_lags().any(|(id, _)| id == group));
+    let is_known = sampler.recent().await.is_some_and(|it| it.has_group(&group));
     let points = if is_known { sampler.with_history(|history| history.view(&group)) } else { Vec::new() };
     Ok(LagSeries::of(&points))
 }

@@ -324,6 +324,10 @@ impl OffsetSnapshot {
         Some(partition.history.age_ms(partition.in_log(offset), self.at_ms))
     }
 
+    pub(crate) fn has_group(&self, id: &str) -> bool {
+        self.groups.contains_key(id)
+    }
+
     /// Returns the lag of each group, by id.
     pub(crate) fn group_lags(&self) -> impl Iterator<Item = (&str, GroupLag)> {
         self.groups.iter().map(|(id, group)| {

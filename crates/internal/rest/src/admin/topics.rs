@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_admin::acl::Operation;
 use ottla_admin::{NewPartitions, NewTopic, all_ok};
+use ottla_client::TopicPartition;
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -222,10 +223,19 @@ pub(super) async fn replicas_on(api: &Api<'_>, broker: i32) -> Result<Value> {
 
 /// `-` stands for every topic or partition.
 async fn reassignments(api: &Api<'_>, name: &str, index: &str) -> Result<Value> {
-    let ongoing = api.admin.list_reassignments(None).await?.into_iter();
-    let wanted = ongoing.filter(|(at, _)| {
-        [&*at.topic, "-"].contains(&name) && [&*at.partition.to_string(), "-"].contains(&index)
-    });
+    let partitions: Option<Vec<_>> = match name {
+        "-" => None,
+        _ => Some(
+            topic(api.cluster, name)
+                .await?
+                .partitions
+                .iter()
+                .map(|it| TopicPartition::new(name, it.partition_index))
+                .collect(),
+        ),
+    };
+    let ongoing = api.admin.list_reassignments(partitions.as_deref()).await?.into_iter();
+    let wanted = ongoing.filter(|(at, _)| [&*at.partition.to_string(), "-"].contains(&index));
     let mut found = wanted.map(|(at, it)| {
         let path = format!("{}/partitions/{}", topic_path(&at.topic), at.partition);
         let fields = json!({

@@ -121,9 +121,17 @@ fn daemon() -> Result<()> {
     ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves when the launcher returns");
     let out = fs::read_to_string(logs.join("kafkaServer.out")).context("logs/kafkaServer.out")?;
     ensure!(out.contains("Kafka Server started"), "its line in kafkaServer.out: {out}");
-    let server =
-        ottla_platform::processes_with_argument(&file.display().to_string()).pop().context("its process")?;
-    kill_process(Pid::from_raw(server.pid.try_into()?).context("its id")?, Signal::HUP)?;
+    if cfg!(target_os = "linux") {
+        let has_file = |process: &fs::DirEntry| {
+            fs::read_to_string(process.path().join("cmdline"))
+                .is_ok_and(|line| line.split('\0').any(|it| file == Path::new(it)))
+        };
+        let server = fs::read_dir("/proc")?.flatten().find(has_file).context("its process")?;
+        kill_process(
+            Pid::from_raw(server.file_name().to_string_lossy().parse()?).context("its id")?,
+            Signal::HUP,
+        )?;
+    }
     run_ok(script("kafka-server-stop.sh").arg(format!("--node-id={node}")))?;
     let start = Instant::now();
     while frame::brokers(ports[0], Duration::from_secs(1)).is_ok()

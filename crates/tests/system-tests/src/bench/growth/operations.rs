@@ -20,6 +20,8 @@ use crate::server::{System, binary, children_cpu_seconds, free_ports};
 const LIMIT: Duration = Duration::from_secs(120);
 /// An operation is repeated for this long, because the CPU time of a command counts in steps of 10 ms.
 const RUN_TIME: Duration = Duration::from_millis(250);
+/// The lowest of this many runs counts, because the console samples all groups in the background. A long operation runs once.
+const RUNS: usize = 3;
 /// The results in the docs: the worst ones.
 const PUBLISHED: usize = 5;
 
@@ -212,15 +214,21 @@ impl Cluster {
 
     /// Returns a unit, and the CPU time of the nodes and of the commands for one run of an operation.
     fn time(&self, is_on_all: bool, work: impl Fn(usize) -> Result<()>) -> Result<(&'static str, f64)> {
-        let (start, before, mut count) = (Instant::now(), children_cpu_seconds()?, 0);
-        let ((), cost) = method::measure(&self.rig.pids()?, || {
-            while count == 0 || start.elapsed() < RUN_TIME {
-                work(count)?;
-                count += 1;
+        let (mut seconds, mut count) = (f64::INFINITY, 0);
+        for _ in 0..RUNS {
+            let (start, before, first) = (Instant::now(), children_cpu_seconds()?, count);
+            let ((), cost) = method::measure(&self.rig.pids()?, || {
+                while count == first || start.elapsed() < RUN_TIME {
+                    work(count)?;
+                    count += 1;
+                }
+                Ok(())
+            })?;
+            seconds = seconds.min((cost.broker + children_cpu_seconds()? - before) / (count - first) as f64);
+            if start.elapsed() > RUN_TIME * 10 {
+                break;
             }
-            Ok(())
-        })?;
-        let seconds = (cost.broker + children_cpu_seconds()? - before) / count as f64;
+        }
         let (unit, units) = if is_on_all { ("µs per topic", self.size) } else { ("µs", 1) };
         Ok((unit, seconds * 1e6 / units as f64))
     }
