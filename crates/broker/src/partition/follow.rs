@@ -79,6 +79,10 @@ impl Partition {
             fetched.records = &[];
         }
         let bytes = self.call(&mut state, |replica, host| replica.fetched(request, response, host));
+        if response.is_ok_and(|fetched| fetched.diverging.is_some()) {
+            // A follower's truncation wakes nobody, but it may have lost acknowledged records.
+            self.update_summary(&state);
+        }
         self.dispatch_effects(state);
         if let Ok(fetched) = response {
             self.summary.lock().leader_high_watermark = fetched.high_watermark;
