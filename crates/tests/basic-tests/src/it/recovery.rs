@@ -103,8 +103,12 @@ fn metadata() -> Result<()> {
     server.stop()?;
     let log = segment(&site.data().join("__cluster_metadata-0"), ".log");
     let mut bytes = fs::read(&log)?;
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 0xff;
+    // The last byte of the batch in the middle. Its checksum covers that, unlike its length.
+    let mut end = 0;
+    while end < bytes.len() / 2 {
+        end += 12 + u32::from_be_bytes(bytes[end + 8..end + 12].try_into()?) as usize;
+    }
+    bytes[end - 1] ^= 0xff;
     fs::write(&log, &bytes)?;
     let name = log.file_name().context("a name")?.to_string_lossy().into_owned();
     let mut start = System::Ottla.program("kafka-server-start")?;
