@@ -149,6 +149,8 @@ pub(super) fn dead_and_controllers() -> Result<()> {
     let others: Vec<i32> = (5..=7).filter(|id| *id != active).collect();
     fails(&mut rig.command(&format!("node remove {active} --yes"))?, &["--allow-fragile-quorum"])?;
     rig.nodes.kill(others[0])?;
+    // For this long, a dead voter counts as lagging only while the leader remembers a failed check of its address.
+    std::thread::sleep(std::time::Duration::from_secs(5));
     until("the dead voter is seen to lag", LIMIT, || {
         // Another failure, such as a lost connection, does not show that.
         let planned = rig.run(&format!("node remove {active} --plan --allow-fragile-quorum"));
