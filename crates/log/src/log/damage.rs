@@ -2,15 +2,20 @@
 //!
 //! Recovery removes a torn tail with everything after it. So whatever may have been durable counts as damage.
 
+use std::io;
 use std::path::PathBuf;
 
 use ottla_base::ids::Offset;
 use ottla_base::mutant;
+use ottla_records::Entry;
+use ottla_records::batch::{BatchHeader, FRAME_SIZE, HEADER_SIZE, LOG_OVERHEAD, MAGIC, peek};
 
 use super::Log;
 use super::open::OpenOptions;
 use crate::error::Error;
+use crate::fs::DiskFile;
 use crate::index::{FileKind, SegmentFiles};
+use crate::verify::LARGE_BATCH;
 
 /// The smallest unit that a disk writes.
 const SECTOR: usize = 512;
@@ -20,7 +25,7 @@ const SECTOR: usize = 512;
 pub(super) struct InvalidBatch {
     pub(super) position: u32,
     pub(super) reason: String,
-    /// The batch's end position, if all of it was written but its CRC does not match.
+    /// The batch's end position, if all of it was written and has changed since.
     pub(super) altered_until: Option<u64>,
 }
 
@@ -28,6 +33,37 @@ pub(super) struct InvalidBatch {
 pub(super) fn has_blank_sector(bytes: &[u8], position: u32) -> bool {
     let (head, rest) = bytes.split_at((SECTOR - position as usize % SECTOR).min(bytes.len()));
     rest.chunks(SECTOR).chain([head]).any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
+/// Returns the end of the invalid batch at `position` of a file of `len` bytes, if its CRC shows that only its base offset, length
+/// or magic has changed. It should begin at offset `base`.
+pub(super) fn end_by_crc(
+    file: &dyn DiskFile,
+    (position, len): (u32, u64),
+    base: Offset,
+) -> io::Result<Option<u64>> {
+    let mut header = [0; HEADER_SIZE];
+    if file.read_stored_at(&mut header, position.into())? < HEADER_SIZE || has_blank_sector(&header, position)
+    {
+        return Ok(None);
+    }
+    let mut bytes =
+        vec![0; (len - u64::from(position)).clamp(HEADER_SIZE as u64, LARGE_BATCH as u64) as usize];
+    file.read_stored_at(&mut bytes, position.into())?;
+    let set_size = |bytes: &mut [u8], size: usize| {
+        bytes[8..LOG_OVERHEAD].copy_from_slice(&((size - LOG_OVERHEAD) as u32).to_be_bytes());
+    };
+    bytes[..8].copy_from_slice(&base.to_be_bytes());
+    bytes[FRAME_SIZE - 1] = MAGIC as u8;
+    set_size(&mut bytes, HEADER_SIZE);
+    let Ok(header) = BatchHeader::parse(&bytes) else { return Ok(None) };
+    let is_next =
+        |frame: &[u8]| peek(frame).is_ok_and(|it| it.base_offset == header.last_offset().saturating_add(1));
+    let size =
+        bytes[HEADER_SIZE..].windows(FRAME_SIZE).position(is_next).map_or(bytes.len(), |at| HEADER_SIZE + at);
+    set_size(&mut bytes, size);
+    let is_whole = Entry::parse(&bytes).is_ok_and(|entry| entry.verify().is_ok());
+    Ok(is_whole.then_some(u64::from(position) + size as u64))
 }
 
 impl Log {

@@ -6,7 +6,7 @@ use ottla_base::mutant;
 use ottla_records::gaps;
 
 use super::Log;
-use super::damage::{InvalidBatch, has_blank_sector};
+use super::damage::{InvalidBatch, end_by_crc, has_blank_sector};
 use super::open::{LoadReport, OpenOptions, Repair};
 use crate::dir::RemovalReason;
 use crate::error::Error;
@@ -292,7 +292,9 @@ impl Log {
                 Some((position, Found::Flawed(flaw, bytes))) => {
                     let altered = bytes
                         .filter(|it| matches!(flaw, Flaw::Invalid(_)) && !has_blank_sector(it, position));
-                    let altered_until = altered.map(|bytes| u64::from(position) + bytes.len() as u64);
+                    let altered_until = end_by_crc(&*file, (position, end), replay.end())
+                        .map_err(|source| files.read_error(FileKind::Log, source))?
+                        .or(altered.map(|bytes| u64::from(position) + bytes.len() as u64));
                     invalid = Some(InvalidBatch { position, reason: flaw.to_string(), altered_until });
                     break;
                 }

@@ -56,6 +56,20 @@ fn an_altered_byte_in_a_rolled_segment_is_no_torn_tail() {
 }
 
 #[test]
+fn no_changed_bit_before_another_synced_batch_is_a_torn_tail() {
+    let size = batch(5, NOW).len();
+    // The leader epoch is left out: recovery keeps that batch.
+    for (at, bit) in (0..12).chain(16..size).flat_map(|at| (0..8).map(move |bit| (size + at, bit))) {
+        let (bench, log) = filled_log(LogConfig { flush_messages: 1, ..LogConfig::default() }, 3, 5);
+        log.close().unwrap();
+        let mut bytes = bench.file(&name(0, "log"));
+        bytes[at] ^= 1 << bit;
+        bench.overwrite(&name(0, "log"), &bytes);
+        bench.assert_damaged(false, 0);
+    }
+}
+
+#[test]
 fn the_last_segment_is_not_cut_below_the_recovery_point() {
     for clean in [true, false] {
         let (bench, _) = closed();
