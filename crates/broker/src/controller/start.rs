@@ -258,21 +258,23 @@ fn check_metadata_log(dirs: &Dirs, offer: FeatureSet) -> Result<i16, StartError>
     let (path, mut kraft_version) = (dirs.metadata.path(), 0);
     let mut check_record =
         |record: &Bytes| decode_supported(offer, record).map(drop).map_err(|error| error.to_string());
-    survey(&**dirs.metadata.disk(), path, &mut check_record, &mut |level| {
+    let surveyed = survey(&**dirs.metadata.disk(), path, &mut check_record, &mut |level| {
         let (name, min, max) = (features::KRAFT_VERSION, KRAFT_VERSIONS.min, KRAFT_VERSIONS.max);
         if (min..=max).contains(&level) {
             kraft_version = level;
             return Ok(());
         }
         Err(MetadataError::UnsupportedFeature { name: name.to_owned(), level, min, max }.to_string())
-    })
-    .map_err(|error| match error {
-        SurveyError::Refused { .. } => newer_release_error(error, path),
-        error => StartError::Quorum(format!(
+    });
+    match surveyed {
+        Ok(()) => Ok(kraft_version),
+        // The quorum fetches a damaged log again, or reports it.
+        Err(SurveyError::Snapshot(error)) if error.is_damage() => Ok(kraft_version),
+        Err(error @ SurveyError::Refused { .. }) => Err(newer_release_error(error, path)),
+        Err(error) => Err(StartError::Quorum(format!(
             "{error}\n    nothing was changed; next: restore this directory from a backup, or, if its topics are not needed, reformat the node"
-        )),
-    })?;
-    Ok(kraft_version)
+        ))),
+    }
 }
 
 /// Builds the error for a directory that a newer release wrote. That release can still use it.
@@ -286,8 +288,15 @@ fn newer_release_error(cause: impl Display, directory: &Path) -> StartError {
 /// Reads the bootstrap records of a new cluster.
 fn read_bootstrap(dirs: &Dirs, offer: FeatureSet) -> Result<Bootstrap, StartError> {
     let path = dirs.metadata.path();
-    let values = format::read_bootstrap(&**dirs.metadata.disk(), path)
-        .map_err(|error| StartError::Quorum(error.to_string()))?;
+    let values = match format::read_bootstrap(&**dirs.metadata.disk(), path) {
+        Err(error) if error.is_damage() => {
+            tracing::warn!(
+                "{error}; going on without these records, which only the first controller of a new cluster needs"
+            );
+            None
+        }
+        read => read.map_err(|error| StartError::Quorum(error.to_string()))?,
+    };
     let Some(values) = values else { return Ok(Bootstrap::missing()) };
     bootstrap(&values, offer).map_err(|why| {
         newer_release_error(format!("{}: {why}", path.join(format::BOOTSTRAP_FILE).display()), path)

@@ -13,7 +13,7 @@ use ottla_log::{LogDir, LogIdentity, PartitionDir};
 use ottla_raft::{Config, RestoreError};
 
 use crate::replica::QuorumError;
-use crate::snapshots::SnapshotError;
+
 use crate::{METADATA_DIRECTORY, files};
 
 /// Exists while the node abstains.
@@ -36,12 +36,11 @@ pub(crate) fn is_damage(error: &QuorumError) -> bool {
     matches!(
         error,
         QuorumError::Log(ottla_log::Error::Corrupt { .. })
-            | QuorumError::Snapshot(SnapshotError::Corrupt { .. } | SnapshotError::Malformed { .. })
             | QuorumError::Restore(RestoreError::MissingSnapshot { .. })
             | QuorumError::Corrupt { .. }
             | QuorumError::Damaged { .. }
             | QuorumError::Gap { .. }
-    )
+    ) || matches!(error, QuorumError::Snapshot(error) if error.is_damage())
 }
 
 /// The directory of the metadata log, before the log is opened.

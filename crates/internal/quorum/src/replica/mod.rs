@@ -364,7 +364,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
 
     /// Deletes the snapshots and segments that exceed the retention. Kafka does this once a minute.
     pub fn clean(&mut self, now: Time) -> Result<(), QuorumError> {
-        if let Some(keep) = self.snapshots.surplus(self.retention, self.log.size(), now.wall)? {
+        if let Some(keep) = self.snapshots.surplus(self.retention, self.log.size(), now.wall) {
             self.log.raise_start(keep.end_offset)?;
             self.snapshots.retire_before(keep, now.wall)?;
             self.node.log_start_raised(keep.end_offset);

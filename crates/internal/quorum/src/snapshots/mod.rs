@@ -71,6 +71,13 @@ pub enum SnapshotError {
     },
 }
 
+impl SnapshotError {
+    /// Returns whether the file was read, and is not a valid snapshot.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, SnapshotError::Corrupt { .. } | SnapshotError::Malformed { .. })
+    }
+}
+
 /// The state of a snapshot file, from its suffix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stage {

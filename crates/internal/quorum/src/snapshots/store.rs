@@ -109,20 +109,24 @@ impl SnapshotStore {
         retention: Retention,
         log_size: u64,
         now: TimestampMs,
-    ) -> Result<Option<SnapshotId>, SnapshotError> {
+    ) -> Option<SnapshotId> {
         let mut total: u64 = self.known.values().sum();
         let mut keep = None;
         for ((id, size), next) in self.known.iter().zip(self.known.keys().skip(1)) {
             let too_large = retention.bytes >= 0 && log_size + total > retention.bytes as u64;
-            let too_old = retention.ms >= 0
-                && now.saturating_sub(self.open(*id)?.header().last_contained_timestamp) > retention.ms;
-            if !too_large && !too_old {
-                break;
+            if !too_large {
+                // The age of an unreadable snapshot is unknown. It expires with a later one.
+                let Ok(reader) = self.open(*id) else { continue };
+                if retention.ms < 0
+                    || now.saturating_sub(reader.header().last_contained_timestamp) <= retention.ms
+                {
+                    break;
+                }
             }
             total -= size;
             keep = Some(*next);
         }
-        Ok(keep)
+        keep
     }
 
     /// Marks the snapshots older than `keep` as deleted. [`Self::sweep`] removes their files.
@@ -184,12 +188,14 @@ mod tests {
         let mut store = SnapshotStore::recover(Arc::new(RealDisk), directory.path(), 0).expect("recovered");
         assert_eq!(store.known().keys().copied().collect::<Vec<_>>(), ids);
         let none = Retention { bytes: -1, ms: -1 };
-        assert_eq!(store.surplus(none, 1 << 40, 1 << 40).expect("readable"), None);
+        assert_eq!(store.surplus(none, 1 << 40, 1 << 40), None);
         let by_age = Retention { bytes: -1, ms: 50 };
-        assert_eq!(store.surplus(by_age, 0, 160).expect("readable"), Some(ids[1]));
-        assert_eq!(store.surplus(by_age, 0, 1000).expect("readable"), Some(ids[2]));
+        assert_eq!(store.surplus(by_age, 0, 160), Some(ids[1]));
+        assert_eq!(store.surplus(by_age, 0, 1000), Some(ids[2]));
         let by_size = Retention { bytes: 0, ms: -1 };
-        assert_eq!(store.surplus(by_size, 0, 0).expect("readable"), Some(ids[2]));
+        assert_eq!(store.surplus(by_size, 0, 0), Some(ids[2]));
+        std::fs::write(path(directory.path(), ids[0]), b"damaged").expect("writable");
+        assert_eq!([160, 260].map(|now| store.surplus(by_age, 0, now)), [None, Some(ids[2])]);
         store.retire_before(ids[2], 5).expect("renamed");
         store.sweep(60, 30);
         let count = || std::fs::read_dir(directory.path()).expect("readable").count();

@@ -8,6 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::cluster::mounted::Mounted;
+use super::cluster::nodes::{Nodes, Shape, Voters};
+use super::cluster::rig::wait_for;
 use super::{batch, expect_failure, own_config, run_ok, script};
 use crate::process;
 use crate::server::{CLUSTER, Server, Site, System};
@@ -21,6 +23,10 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check(
         "a corrupt metadata log: names the file and position, exits with status 1, changes nothing",
         metadata,
+    );
+    tally.check(
+        "one of three voters starts with damaged snapshots, and fetches the metadata again",
+        snapshots,
     );
     Ok(())
 }
@@ -102,22 +108,54 @@ fn metadata() -> Result<()> {
     let (site, server, _) = filled("metadata", 5)?;
     server.stop()?;
     let log = segment(&site.data().join("__cluster_metadata-0"), ".log");
-    let mut bytes = fs::read(&log)?;
-    // The last byte of the batch in the middle. Its checksum covers that, unlike its length.
-    let mut end = 0;
-    while end < bytes.len() / 2 {
-        end += 12 + u32::from_be_bytes(bytes[end + 8..end + 12].try_into()?) as usize;
+    let whole = fs::read(&log)?;
+    let (mut begin, mut end) = (0, 0);
+    while end < whole.len() / 2 {
+        begin = end;
+        end += 12 + u32::from_be_bytes(whole[end + 8..end + 12].try_into()?) as usize;
     }
-    bytes[end - 1] ^= 0xff;
-    fs::write(&log, &bytes)?;
     let name = log.file_name().context("a name")?.to_string_lossy().into_owned();
-    let mut start = System::Ottla.program("kafka-server-start")?;
-    expect_failure(
-        start.arg(site.properties()).current_dir(&site.dir),
-        &["__cluster_metadata-0", &name, "is corrupt at position "],
-    )?;
-    ensure!(fs::read(&log)? == bytes, "the file is as it was");
+    // The length and the base offset of the batch in the middle, which its checksum does not cover, and its last byte.
+    for at in [begin + 9, begin + 6, end - 1] {
+        let mut bytes = whole.clone();
+        bytes[at] ^= 0xff;
+        fs::write(&log, &bytes)?;
+        let mut start = System::Ottla.program("kafka-server-start")?;
+        expect_failure(
+            start.arg(site.properties()).current_dir(&site.dir),
+            &["__cluster_metadata-0", &name, "is corrupt at position "],
+        )?;
+        ensure!(fs::read(&log)? == bytes, "the file is as it was");
+    }
     Ok(())
+}
+
+fn snapshots() -> Result<()> {
+    let mut nodes = Nodes::make(System::Ottla, "recovery-snapshots", Shape::Combined(3), Voters::Static)?;
+    nodes.configure(1, &[("metadata.log.max.record.bytes.between.snapshots", "1")])?;
+    nodes.start_and_wait()?;
+    nodes.create_in_sync("kept", 1, 3)?;
+    let data = nodes.node(1).data();
+    let snapshots = || {
+        super::contents(&data).into_iter().filter(|(path, _)| path.extension() == Some("checkpoint".as_ref()))
+    };
+    wait_for("a snapshot beside the bootstrap records", || {
+        ensure!(snapshots().any(|(path, _)| !path.to_string_lossy().ends_with("0-0000000000.checkpoint")
+            && !path.ends_with("bootstrap.checkpoint")));
+        Ok(())
+    })?;
+    nodes.kill(1)?;
+    for (path, mut bytes) in snapshots() {
+        *bytes.last_mut().context("an empty snapshot")? ^= 1;
+        fs::write(path, bytes)?;
+    }
+    nodes.rejoin(1, "kept")?;
+    ensure!(
+        nodes.node(1).log().contains("it is fetched again from the active controller"),
+        "{}",
+        nodes.node(1).tail()
+    );
+    nodes.no_panic()
 }
 
 /// Fills a small tmpfs with records. Without permission to mount, only the log crate's simulated disk covers
