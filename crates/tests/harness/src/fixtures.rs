@@ -95,7 +95,7 @@ pub fn maven(goal: &[&str], program: &Path) -> Result<PathBuf> {
 pub fn jar(program: &Path, to: &Path) -> Result<PathBuf> {
     let built =
         maven(&["package", "-DskipTests"], program.parent().context("the binary has no parent directory")?)?;
-    let name = "ottla-testing-0.3.0.jar";
+    let name = "ottla-testing-0.4.0.jar";
     fs::copy(built.join(name), to.join(name))?;
     Ok(to.join(name))
 }
