@@ -21,7 +21,7 @@ const metadataTopic = "__cluster_metadata"
 // The workloads' topics and their partition counts.
 var topics = map[string]int32{
 	"log": 4, "source": 2, "middle": 2, "sink": 2, "table": 2, "queue": 2,
-	"acks1": 4, "first": 4, "trimmed": 1, "archive": 1, "expiring": 1,
+	"acks1": 4, "first": 4, "trimmed": 1, "archive": 1, "expiring": 1, "web": 2,
 }
 
 type admin struct{ client *kgo.Client }
@@ -42,6 +42,10 @@ func (a admin) createTopics() error {
 		if name == "source" || name == "middle" || name == "queue" || name == "archive" {
 			set("remote.storage.enable", "true")
 			set("local.retention.ms", "2000")
+		}
+				if name == "web" || name == "middle" || name == "table" {
+			// src/chaos/tables.rs has the same topics.
+			set("ottla.iceberg.mode", "auto")
 		}
 		if name == "expiring" {
 			// src/chaos/history/deletions.rs has the same value.

@@ -46,7 +46,8 @@ func (w *workloads) start() {
 	w.writeInput("source")
 	w.writeInput("queue")
 	w.writeTable()
-	w.writeTableInTransactions()
+		w.writeTableInTransactions()
+	w.writeOverHTTP()
 	for member := range 2 {
 		w.copyExactlyOnce("classic", member, "source", "middle")
 		w.copyExactlyOnce("consumer", member, "middle", "sink", kgo.ServerSideBalancer())
@@ -89,7 +90,7 @@ func (w *workloads) progress() (text string) {
 	defer w.mutex.Unlock()
 	for _, name := range []string{
 		"log", "classic", "consumer", "table", "table-transactions", "share", "offsets",
-		"acks1", "first", "trimmed", "archive", "expiring",
+		"acks1", "first", "trimmed", "archive", "expiring", "web",
 	} {
 		text += fmt.Sprintf("%s=%d ", name, w.counts[name])
 	}

@@ -10,11 +10,11 @@ use ottla_local_cluster::Process;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::files;
 use super::history::Exposure;
 use super::node::{BROKER_PORT, CONTROLLER_PORT, Node, TIMEOUT, execute};
 use super::round::{Cluster, wait_until};
-use super::schedule::{Fault, NODES, Random, Step, Traffic, VOTERS};
+use super::schedule::{Damage, Fault, NODES, Random, Step, Traffic, VOTERS};
+use super::{files, mistakes};
 use crate::cluster::rig::host;
 use crate::cluster::wire::View;
 use crate::{process, server};
@@ -42,6 +42,12 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             hold();
             cluster.node(id).with_process(Process::resume)
         }
+        Fault::Silence { node, is_frozen } => {
+            let peers = NODES.into_iter().filter(|peer| *peer != node).collect();
+            let cut = Fault::Partition { node, peers, clients: true, traffic: Traffic::All, reset: false };
+            run(cluster, index, &Step { fault: if is_frozen { Fault::Pause(node) } else { cut }, ..*step })
+        }
+        Fault::Mistake(id, mistake) => mistakes::make(cluster, cluster.node(id), mistake, step.duration),
         Fault::Stop { node, power_loss } => {
             let node = cluster.node(node);
             cluster.spare(node.id, || node.stop())?;
@@ -103,17 +109,21 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             freeze(node)?;
             cluster.client.call("stall 5000").map(drop)
         }
-        Fault::DamageFile { node, kill, is_segment, seed } => {
+        Fault::DamageFile { node, kill, damage, seed } => {
             let node = cluster.node(node);
             let partitions = node.view().unwrap_or_default().partitions.into_iter();
             let led = partitions.filter(|(_, partition)| partition.replicas.first() == Some(&node.id));
             let led: Vec<String> = led.map(|((topic, index), _)| format!("{topic}-{index}")).collect();
             if kill { node.kill() } else { cluster.spare(node.id, || node.stop()) }?;
-            let damage = if is_segment { files::damage_segment } else { files::damage_state };
-            cluster.note(&format!("{} of node {}", damage(&node.data(), &led, seed)?, node.id));
+            let inflict = match damage {
+                Damage::State => files::damage_state,
+                Damage::Segment => files::damage_segment,
+                Damage::Bit => files::change_bit,
+            };
+            cluster.note(&format!("{} of node {}", inflict(&node.data(), &led, seed)?, node.id));
             hold();
             node.start()?;
-            if is_segment {
+            if damage != Damage::State {
                 // Clients may meet the damage first.
                 hold();
                 wait_until_repaired(node)?;

@@ -26,6 +26,9 @@ const KINDS: [&str; 14] = [
     ".txnindex",
 ];
 
+/// The size of the fields of a batch that its CRC does not cover.
+const UNCHECKED_BYTES: usize = 21;
+
 /// The files of the log directory and of its partitions, except the metadata log's, relative to the log directory.
 fn files(data: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
@@ -80,6 +83,45 @@ pub fn damage_state(data: &Path, led: &[String], seed: u64) -> Result<String> {
         return Ok(format!("{action} {file}"));
     }
     anyhow::bail!("{} has no state file", data.display())
+}
+
+/// Changes one bit, and returns which. The file is a segment, a state file, or a segment or snapshot of the metadata log. In half of
+/// the segments it is a bit that no CRC covers.
+pub fn change_bit(data: &Path, led: &[String], seed: u64) -> Result<String> {
+    let (random, mut candidates) = (&mut Random::new(seed), files(data)?);
+    let has = |file: &Path, parts: &[&str]| parts.iter().any(|part| file.to_string_lossy().ends_with(part));
+    match random.below(4) {
+        0 => {
+            let metadata = PathBuf::from(format!("{METADATA}-0"));
+            let names =
+                fs::read_dir(data.join(&metadata))?.map(|entry| Ok(metadata.join(entry?.file_name())));
+            candidates = names.collect::<Result<_>>()?;
+            candidates.retain(|file| has(file, &[".log", ".checkpoint"]));
+            candidates.sort();
+        }
+        1 => candidates.retain(|file| has(file, &KINDS)),
+        _ => candidates.retain(|file| has(file, &[".log"])),
+    }
+    candidates.retain(|file| fs::metadata(data.join(file)).is_ok_and(|it| it.len() > 0));
+    let is_led = |file: &PathBuf| led.iter().any(|partition| file.starts_with(partition));
+    if candidates.iter().any(is_led) && !random.one_in(4) {
+        candidates.retain(is_led);
+    }
+    ensure!(!candidates.is_empty(), "{} has no file to change", data.display());
+    let file = &candidates[random.below(candidates.len())];
+    let mut contents = fs::read(data.join(file))?;
+    let mut position = random.below(contents.len());
+    if has(file, &[".log"]) && random.one_in(2) {
+        let size =
+            |at: &usize| Some(12 + u32::from_be_bytes(*contents.get(at + 8..)?.first_chunk()?) as usize);
+        let starts = std::iter::successors(Some(0), |at| Some(at + size(at)?));
+        let start = starts.take_while(|at| *at <= position).last().unwrap_or(0);
+        position = (start + random.below(UNCHECKED_BYTES)).min(contents.len() - 1);
+    }
+    let bit = random.below(8);
+    contents[position] ^= 1 << bit;
+    fs::write(data.join(file), contents)?;
+    Ok(format!("changed bit {bit} at position {position} of {}", file.display()))
 }
 
 /// Damages a segment that `seed` chooses, and returns what it did. It prefers the partitions in `led`, as [`damage_state`] does.

@@ -232,13 +232,19 @@ impl History {
         self.records.iter().filter(move |record| record.is_final() && record.topic == topic)
     }
 
+    /// The number of keys whose last record in the final read is no tombstone.
+    pub fn live_keys(&self, topic: &str) -> usize {
+        let last: HashMap<&str, &str> = self.final_reads(topic).map(|r| (&*r.key, &*r.value)).collect();
+        last.values().filter(|value| **value != TOMBSTONE).count()
+    }
+
     pub fn summary(&self) -> String {
         let count = |event| self.with(event).count();
         let written = self.with(Event::Acked).filter(|record| record.topic == TABLE).count();
         format!(
             "{} writes acknowledged, {} aborted, {} unknown, {} compacted away, {} through the chain, \
              {} share accepts, {} offset commits, {} new producers, {} DeleteRecords, {} records deleted, \
-             {} group descriptions",
+             {} group descriptions, {} over HTTP",
             count(Event::Acked),
             count(Event::Aborted),
             count(Event::Unknown),
@@ -250,6 +256,7 @@ impl History {
             self.starts.iter().filter(|start| start.event == Event::Acked).count(),
             self.deleted_below().values().sum::<i64>(),
             self.groups.len(),
+            self.final_reads("web").count(),
         )
     }
 

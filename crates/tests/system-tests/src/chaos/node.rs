@@ -15,12 +15,14 @@ use crate::cluster::bridge::Bridge;
 use crate::cluster::wire::{self, View};
 use crate::process;
 use crate::server::{CLUSTER, NODE_ENVIRONMENT, System};
-use crate::store::{Proxy, url_settings};
+use crate::store::{Proxy, url_settings, warehouse_settings};
 
 /// The longest wait for anything that must happen. It is generous because the machine may be overloaded.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
-/// `broker.session.timeout.ms`.
-pub const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
+/// `broker.session.timeout.ms` in the rounds that set it, and its default.
+pub const SHORT_SESSION: Duration = Duration::from_secs(2);
+pub const DEFAULT_SESSION: Duration = Duration::from_secs(9);
+const HTTP_PORT: u16 = 8082;
 pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 /// Just above the minimum of `mkfs.xfs`. The image is sparse.
@@ -37,7 +39,6 @@ num.network.threads=1
 auto.create.topics.enable=false
 min.insync.replicas=2
 broker.heartbeat.interval.ms=400
-broker.session.timeout.ms=2000
 initial.broker.registration.timeout.ms=300000
 controller.quorum.fetch.timeout.ms=1200
 controller.quorum.election.timeout.ms=600
@@ -83,6 +84,8 @@ remote.log.manager.task.interval.ms=1000
 remote.log.manager.task.retry.backoff.max.ms=1000
 rlmm.config.remote.log.metadata.topic.num.partitions=2
 rlmm.config.remote.log.metadata.topic.replication.factor=3
+ottla.iceberg.default.commit.interval.ms=2000
+ottla.iceberg.snapshot.retention.ms=10000
 ";
 
 /// Runs a helper program, which must succeed.
@@ -135,6 +138,8 @@ impl Node {
         }
         let tier = url_settings(store, "chaos");
         lines.extend(tier.iter().map(|(key, value)| format!("{key}={value}")));
+        lines.extend(warehouse_settings(store, "lake"));
+        lines.push(format!("ottla.http.listener={host}:{HTTP_PORT}"));
         lines.extend_from_slice(extra);
         fs::write(node.configuration(), format!("{}\n{SETTINGS}", lines.join("\n")))?;
         Ok(node)
@@ -165,13 +170,16 @@ impl Node {
 
     /// Formats the log directory. `initial_controllers` is absent for a node that joins an existing quorum.
     pub fn format(&self, initial_controllers: Option<&str>) -> Result<()> {
-        let mut format = System::Ottla.format(None)?;
-        format.args(["-t", CLUSTER, "-c"]).arg(self.configuration());
         match initial_controllers {
-            Some(voters) => format.args(["--initial-controllers", voters]),
-            None => format.arg("--no-initial-controllers"),
-        };
-        execute(&mut format)
+            Some(voters) => self.format_with(&["--initial-controllers", voters]),
+            None => self.format_with(&["--no-initial-controllers"]),
+        }
+    }
+
+    pub fn format_with(&self, options: &[&str]) -> Result<()> {
+        execute(
+            System::Ottla.format(None)?.args(["-t", CLUSTER, "-c"]).arg(self.configuration()).args(options),
+        )
     }
 
     pub fn directory_id(&self) -> Result<String> {
@@ -193,9 +201,15 @@ impl Node {
     }
 
     pub fn start(&self) -> Result<()> {
+        self.start_with(&[])
+    }
+
+    /// Starts the node with these `KEY=VALUE` in place of its own.
+    pub fn start_with(&self, overrides: &[String]) -> Result<()> {
         let server = System::Ottla.program("kafka-server-start")?;
         let mut command = self.nsenter();
         command.arg(server.get_program()).args(server.get_args()).arg(self.configuration());
+        command.args(overrides.iter().flat_map(|setting| ["--override", setting]));
         command.current_dir(&self.home).env_remove("LOG_DIR").envs(NODE_ENVIRONMENT);
         process::log_to(&mut command, &self.home.join("server.log"))?;
         *self.process() = Some(Process::start(command).context("failed to start a node")?);
@@ -219,6 +233,11 @@ impl Node {
 
     pub fn kill(&self) -> Result<()> {
         self.with_process(Process::kill)
+    }
+
+    /// Kills the node, unless it has exited.
+    pub fn end(&self) {
+        *self.process() = None;
     }
 
     /// Performs a controlled shutdown.
@@ -267,7 +286,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        *self.process() = None;
+        self.end();
         let _ = execute(Command::new("umount").arg("--lazy").arg(self.disk()));
     }
 }

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use super::history::TABLE;
 use crate::batch::{crc32c, read_signed, take};
 
-const COMPACTED: [&str; 3] = [TABLE, "__consumer_offsets", "__transaction_state"];
+const COMPACTED: [&str; 4] = [TABLE, "__consumer_offsets", "__transaction_state", "__ottla_tables"];
 pub const TIERED: [&str; 3] = ["source", "middle", "queue"];
 pub const METADATA: &str = "__cluster_metadata";
 const HEADER_BYTES: usize = 61;
@@ -66,8 +66,8 @@ impl Replica {
             segments.extend(base.map(|base| (base, path)));
         }
         self.start = segments.keys().next().copied().unwrap_or_default();
-        // Only the audit log compresses.
-        let may_compress = dir.ends_with("__ottla_audit-0");
+        // Only the audit log and the state of tables are compressed.
+        let may_compress = dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with("__ottla_"));
         for (base, path) in segments {
             self.add_segment(&fs::read(path)?, may_compress)
                 .with_context(|| format!("segment {base} of node {node}"))?;

@@ -16,9 +16,9 @@ use ottla_local_cluster::Process;
 
 use super::client::{self, Client};
 use super::history::{ACKS_1, Findings, History, Incidents, Outage, utc};
-use super::node::{CONTROLLER_PORT, Node, SESSION_TIMEOUT, TIMEOUT};
+use super::node::{CONTROLLER_PORT, DEFAULT_SESSION, Node, SHORT_SESSION, TIMEOUT};
 use super::schedule::{NODES, Schedule, Step, VOTERS};
-use super::{faults, replicas, sandbox};
+use super::{faults, replicas, sandbox, tables};
 use crate::cluster::bridge::Bridge;
 use crate::cluster::wire::View;
 use crate::process;
@@ -60,6 +60,8 @@ pub struct Report {
 /// What the checks need to know of a round's faults. All times count from 1970.
 #[derive(Default)]
 pub struct Timeline {
+    /// `broker.session.timeout.ms`.
+    session: Duration,
     /// The kills and the exposures.
     pub incidents: Incidents,
     /// The times of controlled shutdowns and frozen disks.
@@ -85,7 +87,7 @@ impl Timeline {
         let fenced = fencings.into_iter().filter(counts).map(|(node, time, _)| (node, time));
         for (node, time) in fenced.chain(self.cut_off.iter().copied()) {
             let until = self.healthy.iter().copied().find(|began| *began > time).unwrap_or(Duration::MAX);
-            incidents.outages.push(Outage { node, from: time.saturating_sub(SESSION_TIMEOUT), until });
+            incidents.outages.push(Outage { node, from: time.saturating_sub(self.session), until });
         }
         incidents
     }
@@ -122,7 +124,7 @@ pub fn wait_until(goal: &str, mut obstacle: impl FnMut() -> Result<Option<String
 pub fn run(bridge: &Bridge, settings: &Settings) -> Result<Report> {
     let (start, dir, seed) = (Instant::now(), Path::new(sandbox::WORK), settings.seed);
     let schedule = Schedule::new(seed, settings.faults, settings.kinds);
-    let mut cluster = Cluster::create(bridge, dir, settings, schedule.flush)?;
+    let mut cluster = Cluster::create(bridge, dir, settings, &schedule)?;
     let mut report = Report { seed, faults: Vec::new(), findings: Findings::default() };
     let mut failures = Vec::new();
     let mut summary = String::new();
@@ -176,11 +178,20 @@ fn print_findings(label: &str, findings: &[String]) {
 }
 
 impl<'a> Cluster<'a> {
-    fn create(bridge: &'a Bridge, dir: &Path, settings: &Settings, flush: bool) -> Result<Cluster<'a>> {
+    fn create(
+        bridge: &'a Bridge,
+        dir: &Path,
+        settings: &Settings,
+        schedule: &Schedule,
+    ) -> Result<Cluster<'a>> {
+        let Schedule { flush, has_short_sessions, .. } = *schedule;
+        let session = if has_short_sessions { SHORT_SESSION } else { DEFAULT_SESSION };
         let store = Store::start(Kind::Minio, &dir.join("store"))?;
         let proxy = Proxy::start_on(bridge.own_address().parse()?, &store)?;
         let mut extra = vec![format!("auto.leader.rebalance.enable={}", !settings.spare_acks_1)];
         extra.extend(flush.then(|| "log.flush.interval.messages=1".to_owned()));
+        extra
+            .extend(has_short_sessions.then(|| format!("broker.session.timeout.ms={}", session.as_millis())));
         let nodes: Vec<Node> =
             NODES.iter().map(|id| Node::create(bridge, dir, *id, &extra, &proxy)).collect::<Result<_>>()?;
         let voters = VOTERS.map(|id| {
@@ -201,7 +212,7 @@ impl<'a> Cluster<'a> {
             store,
             flush,
             partitions: Vec::new(),
-            timeline: Mutex::default(),
+            timeline: Mutex::new(Timeline { session, ..Timeline::default() }),
             started: (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH)?),
             journal: File::options().create(true).append(true).open(dir.join(FAULTS_FILE))?,
         })
@@ -233,7 +244,8 @@ impl<'a> Cluster<'a> {
     }
 
     fn start(&mut self, settings: &Settings) -> Result<()> {
-        self.note(&format!("starting; flush every record: {}", self.flush));
+        let session = self.timeline().session;
+        self.note(&format!("starting; flush every record: {}; sessions last {session:?}", self.flush));
         self.nodes.iter().try_for_each(Node::start)?;
         self.wait_until_healthy()?;
         self.client.call("start")?;
@@ -277,9 +289,10 @@ impl<'a> Cluster<'a> {
             let stopped = if episode.len() > 1 { step.fault.stops() } else { Vec::new() };
             let ended = step.fault.kills().into_iter().chain(stopped);
             timeline.incidents.outages.extend(ended.map(|node| Outage { node, from, until }));
-            let cut_off = step.fault.cuts_off().filter(|_| until - from > SESSION_TIMEOUT);
-            timeline.cut_off.extend(cut_off.map(|node| (node, from + SESSION_TIMEOUT)));
-            if let Some((node, peers)) = step.fault.separates().filter(|_| until - from > SESSION_TIMEOUT) {
+            let session = timeline.session;
+            let cut_off = step.fault.cuts_off().filter(|_| until - from > session);
+            timeline.cut_off.extend(cut_off.map(|node| (node, from + session)));
+            if let Some((node, peers)) = step.fault.separates().filter(|_| until - from > session) {
                 timeline.separated.extend(peers.iter().map(|peer| (Outage { node, from, until }, *peer)));
             }
             result
@@ -377,6 +390,10 @@ impl<'a> Cluster<'a> {
         (history, *found) =
             History::parse(&fs::read_to_string(dir.join(client::HISTORY_FILE))?)?.check(&incidents);
         finished?;
+        let differences = tables::check(&self.nodes[0], &history);
+        // A table stops if its topic loses records that it has.
+        if found.inconclusive.is_empty() { &mut found.failures } else { &mut found.inconclusive }
+            .extend(differences);
         let findings = &mut found.failures;
         // Every member of a complete ISR has the log up to the high watermarks in the history.
         let view = self.wait_until_healthy()?;
@@ -449,7 +466,8 @@ mod tests {
     fn fencing_is_an_outage_unless_the_broker_was_shut_down_or_frozen() {
         let at = Duration::from_secs;
         let spared = vec![Outage { node: 1, from: at(10), until: at(20) }];
-        let timeline = Timeline { spared, healthy: vec![at(5), at(25), at(40)], ..Timeline::default() };
+        let healthy = vec![at(5), at(25), at(40)];
+        let timeline = Timeline { session: SHORT_SESSION, spared, healthy, ..Timeline::default() };
         assert_eq!(
             timeline.with_fencings([(1, at(15), Some(3)), (2, at(15), Some(3)), (1, at(30), None)]).outages,
             [

@@ -8,7 +8,7 @@
 //!   a frozen disk, whose writers cannot be killed, is always thawed before its node is killed, loses power or is wiped.
 //! * Beside a node that loses data, no other node crashes. The simulator and the test `damage` cover that combination.
 //! * Two nodes lose power together only in an episode of their own; see `faults::double_power_loss`.
-//! * A node with a damaged file has no other fault beside it, so two in-sync replicas have what it has lost.
+//! * A node with a damaged file or an operator's mistake has no other fault beside it, so two in-sync replicas have what it has lost.
 //! * In a round that flushes every record, power loss destroys no acknowledged data and counts as a crash.
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub const NODES: [i32; 4] = [1, 2, 3, 4];
 pub const VOTERS: [i32; 3] = [1, 2, 3];
 
 /// The names of the kinds of faults.
-pub const KINDS: [&str; 20] = [
+pub const KINDS: [&str; 23] = [
     "kill",
     "pause",
     "controlled-shutdown",
@@ -42,6 +42,9 @@ pub const KINDS: [&str; 20] = [
     "rolling-restart",
     "reassignment",
     "store-fault",
+    "silent-node",
+    "changed-bit",
+    "operator-mistake",
 ];
 
 /// SplitMix64.
@@ -63,7 +66,7 @@ impl Random {
         (self.next() % bound as u64) as usize
     }
 
-    fn one_in(&mut self, count: usize) -> bool {
+    pub fn one_in(&mut self, count: usize) -> bool {
         self.below(count) == 0
     }
 
@@ -93,11 +96,43 @@ pub enum Traffic {
     Replication,
 }
 
+/// What happens to a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Damage {
+    /// A file that is kept beside the segments is lost, truncated or overwritten.
+    State,
+    /// The same happens to a segment.
+    Segment,
+    /// One bit changes in either, or in the metadata log.
+    Bit,
+}
+
+/// What an operator does wrong on a voter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mistake {
+    /// It runs on a new disk, formatted as a quorum of its own, and then gets its old disk back.
+    Standalone,
+    /// Its disk is reset to an earlier copy.
+    Snapshot,
+    /// It advertises addresses at which nothing listens.
+    Address,
+    /// It lacks the role `controller`.
+    Role,
+    /// It is the only voter in its own configuration.
+    Voters,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
     Kill(i32),
     KillAll,
     Pause(i32),
+    /// The node is frozen or cut off from everybody, for long enough that the others find it silent.
+    Silence {
+        node: i32,
+        is_frozen: bool,
+    },
+    Mistake(i32, Mistake),
     /// A controlled shutdown. A power loss after it must lose nothing.
     Stop {
         node: i32,
@@ -145,8 +180,7 @@ pub enum Fault {
     DamageFile {
         node: i32,
         kill: bool,
-        /// Whether the file has records, or state that is kept beside them.
-        is_segment: bool,
+        damage: Damage,
         seed: u64,
     },
     /// The node can open no file and no connection.
@@ -181,8 +215,11 @@ impl Fault {
             Fault::Store(_) => "store-fault",
             Fault::ResetControllerConnections => "controller-reset",
             Fault::FreezeDiskLong { .. } => "long-frozen-disk",
-            Fault::DamageFile { is_segment: false, .. } => "lost-state-file",
-            Fault::DamageFile { is_segment: true, .. } => "damaged-segment",
+            Fault::DamageFile { damage: Damage::State, .. } => "lost-state-file",
+            Fault::DamageFile { damage: Damage::Segment, .. } => "damaged-segment",
+            Fault::DamageFile { damage: Damage::Bit, .. } => "changed-bit",
+            Fault::Silence { .. } => "silent-node",
+            Fault::Mistake(..) => "operator-mistake",
             Fault::ExhaustDescriptors(_) => "no-descriptors",
         }
     }
@@ -194,6 +231,7 @@ impl Fault {
             | Fault::KillAll
             | Fault::PowerLoss { .. }
             | Fault::DoublePowerLoss { .. }
+            | Fault::Mistake(..)
             | Fault::Wipe(_)
             | Fault::FullDisk { kill: true, .. }
             | Fault::DamageFile { kill: true, .. } => self.nodes(),
@@ -213,7 +251,7 @@ impl Fault {
     /// The node that this fault keeps from reaching any controller.
     pub fn cuts_off(&self) -> Option<i32> {
         match *self {
-            Fault::Pause(node) => Some(node),
+            Fault::Pause(node) | Fault::Silence { node, .. } => Some(node),
             _ => self.separates().filter(|(_, peers)| peers.len() + 1 == NODES.len()).map(|(node, _)| node),
         }
     }
@@ -232,6 +270,8 @@ impl Fault {
         match *self {
             Fault::Kill(node)
             | Fault::Pause(node)
+            | Fault::Silence { node, .. }
+            | Fault::Mistake(node, _)
             | Fault::Stop { node, .. }
             | Fault::PowerLoss { node, .. }
             | Fault::StallFsync(node)
@@ -263,6 +303,8 @@ pub struct Step {
 pub struct Schedule {
     /// Whether the brokers flush every record before they acknowledge it.
     pub flush: bool,
+    /// Whether the brokers set `broker.session.timeout.ms`. Otherwise the controller replaces a silent broker before its session ends.
+    pub has_short_sessions: bool,
     pub episodes: Vec<Vec<Step>>,
 }
 
@@ -272,10 +314,16 @@ impl Schedule {
     pub fn new(seed: u64, mut faults: usize, kinds: &[&str]) -> Schedule {
         let random = &mut Random::new(seed);
         let store_random = &mut Random::new(!seed);
-        let mut schedule = Schedule { flush: random.one_in(5), episodes: Vec::new() };
+        let alone_random = &mut Random::new(seed.rotate_left(32));
+        let (flush, has_short_sessions) = (random.one_in(5), alone_random.one_in(2));
+        let mut schedule = Schedule { flush, has_short_sessions, episodes: Vec::new() };
         while faults > 0 {
-            let mut episode = episode(random, schedule.flush);
-            // An episode of one step is a double power loss, which stays alone.
+            let mut episode = if alone_random.one_in(2) {
+                vec![single_fault(alone_random)]
+            } else {
+                episode(random, flush)
+            };
+            // An episode of one step stays alone.
             if episode.len() > 1 && !store_random.one_in(3) {
                 episode.push(store_fault(store_random));
             }
@@ -286,6 +334,20 @@ impl Schedule {
         }
         schedule
     }
+}
+
+/// A silent node, a changed bit or an operator's mistake.
+fn single_fault(random: &mut Random) -> Step {
+    let ([node, ..], [voter, ..]) = (random.shuffled(NODES), random.shuffled(VOTERS));
+    let mistakes = [Mistake::Standalone, Mistake::Snapshot, Mistake::Address, Mistake::Role, Mistake::Voters];
+    let fault = match random.below(3) {
+        0 => Fault::Silence { node, is_frozen: random.one_in(2) },
+        1 => {
+            Fault::DamageFile { node, kill: random.one_in(2), damage: Damage::Bit, seed: random.next() >> 32 }
+        }
+        _ => Fault::Mistake(voter, mistakes[random.below(mistakes.len())]),
+    };
+    step(random, fault)
 }
 
 fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
@@ -301,11 +363,10 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
         6..8 => (Fault::Wipe(nodes[0]), false),
         8..14 => (power_loss(random, nodes[0]), flush),
         choice @ 14..18 => {
-            let is_segment = choice < 16;
             let damage = Fault::DamageFile {
                 node: nodes[0],
                 kill: random.one_in(2),
-                is_segment,
+                damage: if choice < 16 { Damage::Segment } else { Damage::State },
                 seed: random.next() >> 32,
             };
             let reassign = Fault::Reassign { seed: random.next() >> 32 };
@@ -349,6 +410,7 @@ fn step(random: &mut Random, fault: Fault) -> Step {
         (Fault::ExhaustDescriptors(_), true) => (1000, 4000),
         (Fault::ExhaustDescriptors(_), false) => (4000, 13_000),
         (Fault::ResetControllerConnections, _) => (500, 1100),
+        (Fault::Silence { .. } | Fault::Mistake(..), _) => (2500, 6000),
         (_, true) => (50, 1200),
         (_, false) => (50, 3500),
     };
@@ -449,7 +511,8 @@ mod tests {
                 assert!(lossy == 0 || crashes == 1, "{episode:?}");
                 let double = count(&|fault| matches!(fault, Fault::DoublePowerLoss { .. }));
                 assert!(double == 0 || episode.len() == 1, "{episode:?}");
-                let lost_files = count(&|fault| matches!(fault, Fault::DamageFile { .. }));
+                let lost_files =
+                    count(&|fault| matches!(fault, Fault::DamageFile { .. } | Fault::Mistake(..)));
                 let harmless = count(&|fault| matches!(fault, Fault::Reassign { .. } | Fault::Store(_)));
                 assert!(lost_files == 0 || harmless + 1 == episode.len(), "{episode:?}");
                 let nodes: Vec<i32> = episode.iter().flat_map(|step| step.fault.nodes()).collect();

@@ -123,6 +123,14 @@ pub fn url_settings(proxy: &Proxy, prefix: &str) -> Settings {
     [access_settings(proxy), vec![("ottla.tiered.url", format!("s3://{BUCKET}/{prefix}"))]].concat()
 }
 
+/// The lines that put the Iceberg tables below `prefix`.
+pub fn warehouse_settings(proxy: &Proxy, prefix: &str) -> Vec<String> {
+    let line =
+        |(key, value): (&str, String)| format!("{}={value}", key.replace("rsm.config.", "ottla.iceberg."));
+    let warehouse = format!("ottla.iceberg.warehouse=s3://{BUCKET}/{prefix}");
+    access_settings(proxy).into_iter().map(line).chain([warehouse]).collect()
+}
+
 /// Turns tiered storage on as a user of Aiven's plug-in does. Apache Kafka also needs the plug-in's class path.
 pub fn plugin_settings(proxy: &Proxy, prefix: &str) -> Settings {
     let plugin = vec![

@@ -76,14 +76,8 @@ pub fn stores(tally: &mut Tally, _: System) {
     tally.check("all three readers find them on MinIO, after kills and outages of the store", || {
         let store = Store::start(Kind::Minio, &scratch("it-iceberg-store")?)?;
         let proxy = Proxy::start(&store)?;
-        let settings = store::url_settings(&proxy, "lake").into_iter().map(|(key, value)| {
-            format!(
-                "{}={value}",
-                key.replace("rsm.config.", "ottla.iceberg.")
-                    .replace("ottla.tiered.url", "ottla.iceberg.warehouse")
-            )
-        });
-        let settings: Vec<String> = settings.chain(SETTINGS.map(str::to_owned)).collect();
+        let mut settings = store::warehouse_settings(&proxy, "lake");
+        settings.extend(SETTINGS.map(str::to_owned));
         let mut dev =
             Dev::start("it-iceberg-minio", &settings.iter().map(String::as_str).collect::<Vec<_>>())?;
         let expected = load(&mut dev, 3, || {
