@@ -13,6 +13,7 @@ PORT = int(sys.argv[3]) if len(sys.argv) > 3 else 9092
 IS_TIERED, IS_FULL = int(FORMAT.removesuffix("-full")) >= 3, FORMAT.endswith("-full")
 HAS_COPIES = int(FORMAT.removesuffix("-full")) >= 4
 HAS_REPAIRS = int(FORMAT.removesuffix("-full")) >= 5
+HAS_TABLES = int(FORMAT.removesuffix("-full")) >= 6
 FOREVER_MS = 10**14
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 CLIENT = {"bootstrap.servers": f"localhost:{PORT}", "log_level": 0}
@@ -44,6 +45,9 @@ if IS_TIERED:
     }
 if HAS_COPIES:
     SETTINGS["ottla.schema.registry.listener"] = "127.0.0.1:{registry_port}"
+if HAS_TABLES:
+    # A table's files name each other by absolute URLs. This one is the same wherever the archive is unpacked.
+    SETTINGS["ottla.iceberg.warehouse"] = "file:///proc/self/cwd/warehouse"
 if IS_FULL:
     SETTINGS |= {
         "listeners": "PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller_port},SASL://localhost:{sasl_port}",
@@ -112,7 +116,7 @@ def restart(compressed=False, encrypted=False, **more):
     save("server.properties", properties(settings).format(dir=DIR, **ports))
     if not node:
         run(f"{RELEASE}/bin/kafka-storage.sh", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", f"{DIR}/server.properties")
-    node = subprocess.Popen([f"{RELEASE}/bin/kafka-server-start.sh", f"{DIR}/server.properties"], stdout=subprocess.DEVNULL)
+    node = subprocess.Popen([f"{RELEASE}/bin/kafka-server-start.sh", f"{DIR}/server.properties"], stdout=subprocess.DEVNULL, cwd=DIR)
     wait_for(lambda: AdminClient(CLIENT).list_topics(timeout=60).brokers)
 
 
@@ -259,6 +263,7 @@ def add_schemas():
         ("addresses", "a.proto", 'syntax = "proto3"; message Address { string city = 1; }', ""),
         ("users", "a.proto", 'syntax = "proto3"; import "b.proto"; message User { Address home = 1; }', "--reference b.proto=addresses:1"),
         ("events", "a.json", '{"type":"object","properties":{"at":{"type":"integer"}}}', ""),
+        *([("sales-value", "a.avsc", order % "", "")] if HAS_TABLES else []),
     ]:
         save(name, text)
         ottla(f"schema register {subject} {name} {options}")
@@ -376,6 +381,34 @@ def add_repairs():
     wait_for(lambda: "repaired 0 2\n" in open(f"{DIR}/data/log-start-offset-checkpoint").read())
 
 
+def add_tables():
+    """Leaves a table with typed rows, a dead letter and rows of deleted records, and one with replaced and deleted rows."""
+    schema_id = json.load(urllib.request.urlopen(f"http://127.0.0.1:{PORT + 4}/subjects/sales-value/versions/1"))["id"]
+    framed = lambda body: struct.pack(">bi", 0, schema_id) + body
+    create("sales", {"ottla.iceberg.mode": "append"})
+    create("stock", {"ottla.iceberg.mode": "upsert", "cleanup.policy": "compact"})
+    producer = Producer(CLIENT)
+    for turn in range(3):
+        for number in range(10):
+            producer.produce("sales", framed(b"" if (turn, number) == (1, 5) else bytes([2 * number])), f"sale-{turn}-{number}")
+            producer.produce("stock", None if (turn, number) == (2, 0) else f"turn {turn}", f"item-{turn + number}")
+        assert producer.flush(60) == 0
+        ottla("table flush sales")
+        ottla("table flush stock")
+    admin = AdminClient(CLIENT)
+    [deletion] = admin.delete_records([TopicPartition("sales", 0, 4)]).values()
+    deletion.result()
+    save("tables.json", json.dumps({topic: json.loads(ottla(f"table describe {topic} --json")) for topic in ["sales", "stock"]}))
+
+
+def add_audit_events():
+    ottla("topic set __ottla_audit retention.ms=-1")
+    for line in ["topic create audited", "topic set audited retention.ms=5", "topic delete audited"]:
+        ottla(line)
+    wait_for(lambda: "DeleteTopics" in ottla("audit --resource audited --json"))
+    save("audit.json", ottla("audit --resource audited --json"))
+
+
 def write():
     tiered = {"remote.storage.enable": "true", "local.retention.bytes": "1"}
     topics = {"plain": {}, "compacted": {"cleanup.policy": "compact"}}
@@ -399,6 +432,9 @@ def write():
     if HAS_REPAIRS:
         add_old_histories()
         add_repairs()
+    if HAS_TABLES:
+        add_tables()
+        add_audit_events()
     if IS_TIERED:
         create("interrupted", {"local.retention.ms": "1"})
         producer = Producer(CLIENT)

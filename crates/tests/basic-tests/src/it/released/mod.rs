@@ -2,6 +2,7 @@
 
 mod histories;
 mod repairs;
+mod tables;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +18,7 @@ use crate::process;
 use crate::server::{System, binary, free_ports};
 use crate::tally::Tally;
 
-const FORMATS: [&str; 6] = ["1", "2", "2-full", "3", "4", "5"];
+const FORMATS: [&str; 7] = ["1", "2", "2-full", "3", "4", "5", "6"];
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     for format in FORMATS {
@@ -53,7 +54,7 @@ fn open(format: &str) -> Result<()> {
     let interrupted: Vec<_> =
         objects.extract_if(.., |(path, _)| path.to_string_lossy().contains("/store/interrupted-")).collect();
 
-    let has_copies = matches!(format, "4" | "5");
+    let (has_copies, has_repairs) = (format >= "4", format >= "5");
     let bootstrap = nodes.bootstrap();
     let ottla = |line: &str| command(&bootstrap, dir, line);
     let read_all = || {
@@ -72,7 +73,7 @@ fn open(format: &str) -> Result<()> {
         }
         if has_copies { expect_schemas(registry_port, dir) } else { Ok(()) }
     };
-    let repair_files = if format == "5" { repairs::files(&data)? } else { Default::default() };
+    let repair_files = if has_repairs { repairs::files(&data)? } else { Default::default() };
     nodes.start_and_wait()?;
     read_all()?;
     expect_offset(&bootstrap, dir, "readers", "123")?;
@@ -96,9 +97,12 @@ fn open(format: &str) -> Result<()> {
     for (path, bytes) in &objects {
         ensure!(fs::read(path).is_ok_and(|now| now == *bytes), "{} has changed", path.display());
     }
-    if format == "5" {
+    if has_repairs {
         repairs::check(&bootstrap, dir, &repair_files)?;
         histories::check(dir)?;
+    }
+    if format >= "6" {
+        tables::check(&bootstrap, dir)?;
     }
     let produced = process::fed(&mut ottla("produce -t plain"), "new\n", LIMIT)?;
     ensure!(produced.status.success(), "{}", produced.tail());
