@@ -20,7 +20,9 @@ pub fn make(cluster: &Cluster, node: &Node, mistake: Mistake, duration: Duration
     let copy_data = || execute(Command::new("cp").arg("-a").arg(node.data()).arg(&copy));
     let restore_data = || {
         fs::remove_dir_all(node.data())?;
-        execute(Command::new("mv").arg(&copy).arg(node.data()))
+        execute(Command::new("mv").arg(&copy).arg(node.data()))?;
+        // A later power loss must not undo the copy.
+        execute(Command::new("sync").arg("-f").arg(node.disk()))
     };
     let run_with = |overrides: &[String]| {
         node.start_with(overrides)?;
