@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_base::TABLES_TOPIC;
 use ottla_base::clock::now_ms;
 use ottla_client::reader::{Fetch, Read};
-use ottla_client::{Isolation, TopicPartition};
+use ottla_client::{Isolation, OffsetSpec, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -16,7 +16,7 @@ use ottla_tables::{Appended, Ledger, TableState, Tenure};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::read::{MAX_BATCH_BYTES, denial_hint, verified};
+use super::read::{MAX_BATCH_BYTES, denial_hint, list_offsets, verified};
 use super::{Agent, View};
 use crate::error::{Error, Result};
 
@@ -106,6 +106,15 @@ impl Journal {
             let chunk = chunks.and_then(|mut all| {
                 all.pop().map_or(Err(ErrorCode::ThrottlingQuotaExceeded), |(_, chunk)| chunk)
             });
+            // A replica that has lost its checkpoints starts at its first record, after the offsets that compaction has removed.
+            if matches!(chunk, Err(ErrorCode::OffsetOutOfRange)) {
+                let partitions = [self.at.partition as usize].into_iter();
+                let start = list_offsets(cluster, TABLES_TOPIC, partitions, OffsetSpec::Earliest).await?[0];
+                if start > offset {
+                    self.ledger.lock().skip_to(start);
+                    continue;
+                }
+            }
             let chunk = chunk.map_err(|code| failed(&denial_hint(code)))?;
             let mut ledger = self.ledger.lock();
             for batch in chunk.split().map_err(|why| failed(&why))? {

@@ -48,7 +48,7 @@ pub fn run(tally: &mut Tally, _: System) {
                         .try_for_each(|reader| reader.expect(&catalog(&dev), None, &expected))
                 },
             );
-            operations::run(tally, &dev);
+            operations::run(tally, &mut dev);
             tally.note("the cluster stops without a panic", dev.stop());
         }
         Err(error) => tally.note("a cluster with a warehouse starts", Err(error)),

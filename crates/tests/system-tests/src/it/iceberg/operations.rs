@@ -17,7 +17,7 @@ use crate::server::binary;
 use crate::table_readers::{LIMIT, program};
 use crate::tally::Tally;
 
-pub(super) fn run(tally: &mut Tally, dev: &Dev) {
+pub(super) fn run(tally: &mut Tally, dev: &mut Dev) {
     tally.check("Protobuf and JSON Schema give typed columns, and a bad record a dead letter", || {
         formats(dev)
     });
@@ -25,6 +25,31 @@ pub(super) fn run(tally: &mut Tally, dev: &Dev) {
     tally.check("retention waits for a table that fails, and a deletion is a gap", || retention(dev));
     tally.check("a new table has the records that only the tier still has", || tiered(dev));
     tally.check("a check finds a changed file, and a drop builds the table again", || damage(dev));
+    tally.check("a table continues if its state does not start at offset 0", || later_start(dev));
+}
+
+/// A replica that loses its checkpoints after compaction starts at its first record.
+fn later_start(dev: &mut Dev) -> Result<()> {
+    let before = status(dev, "flush", "ledger")?;
+    (1..=3).try_for_each(|id| dev.run(&format!("kill {id}")))?;
+    for id in 1..=3 {
+        let data = dev.dir.join(format!("ottla-data/node-{id}/data"));
+        let has_records = |partition: &i32| {
+            let first = data.join(format!("__ottla_tables-{partition}/{:020}.log", 0));
+            fs::metadata(first).is_ok_and(|it| it.len() > 0)
+        };
+        let lines: Vec<_> =
+            (0..16).filter(has_records).map(|it| format!("__ottla_tables {it} 1\n")).collect();
+        ensure!(!lines.is_empty(), "{} has no state of tables", data.display());
+        fs::write(
+            data.join("log-start-offset-checkpoint"),
+            format!("0\n{}\n{}", lines.len(), lines.concat()),
+        )?;
+    }
+    dev.run("restart")?;
+    let after = wait_for("the table", || status(dev, "flush", "ledger"))?;
+    ensure!(after["id"] == before["id"] && after["rows"] == before["rows"], "{before} became {after}");
+    Ok(())
 }
 
 fn post(dev: &Dev, path: &str, format: &str, body: impl AsRef<[u8]>) -> Result<()> {
