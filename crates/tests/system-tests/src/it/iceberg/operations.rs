@@ -218,7 +218,8 @@ fn tiered(dev: &Dev) -> Result<()> {
 fn damage(dev: &Dev) -> Result<()> {
     let mut files = Vec::new();
     for (topic, value) in [("left", "1"), ("right", "2")] {
-        ottla(dev, &format!("topic create {topic} -p 1 -c ottla.iceberg.mode=auto"))?;
+        // Retention would delete this old record before the table is built again.
+        ottla(dev, &format!("topic create {topic} -p 1 -c ottla.iceberg.mode=auto -c retention.ms=-1"))?;
         post(dev, topic, "json", format!(r#"{{"records": [{{"value": {value}, "timestamp": 1000}}]}}"#))?;
         files.push(
             fs::read_dir(data_folder(&status(dev, "flush", topic)?)?)?
