@@ -289,7 +289,8 @@ fn newer_release_error(cause: impl Display, directory: &Path) -> StartError {
 fn read_bootstrap(dirs: &Dirs, offer: FeatureSet) -> Result<Bootstrap, StartError> {
     let path = dirs.metadata.path();
     let values = match format::read_bootstrap(&**dirs.metadata.disk(), path) {
-        Err(error) if error.is_damage() => {
+        // A new cluster would get the default features and no users in their place.
+        Err(error) if error.is_damage() && has_metadata_records(dirs) => {
             tracing::warn!(
                 "{error}; going on without these records, which only the first controller of a new cluster needs"
             );
@@ -300,6 +301,15 @@ fn read_bootstrap(dirs: &Dirs, offer: FeatureSet) -> Result<Bootstrap, StartErro
     let Some(values) = values else { return Ok(Bootstrap::missing()) };
     bootstrap(&values, offer).map_err(|why| {
         newer_release_error(format!("{}: {why}", path.join(format::BOOTSTRAP_FILE).display()), path)
+    })
+}
+
+fn has_metadata_records(dirs: &Dirs) -> bool {
+    let (disk, path) = (dirs.metadata.disk(), dirs.metadata.path().join(ottla_quorum::METADATA_DIRECTORY));
+    disk.list(&path).unwrap_or_default().into_iter().any(|entry| {
+        let file = path.join(entry.name);
+        file.extension().is_some_and(|it| it == "log")
+            && disk.stat(&file).is_ok_and(|stat| stat.is_some_and(|it| it.len > 0))
     })
 }
 
