@@ -209,14 +209,21 @@ impl Queue {
         let leaders = self.consumer.leader_count();
         let wait = if self.empty_fetches < leaders { Duration::ZERO } else { FETCH_WAIT };
         let acquired = self.consumer.acquire(max_records, wait).await?;
-        self.fetches += usize::from(leaders > 0);
-        self.empty_fetches += usize::from(leaders > 0);
+        let mut has_asked = leaders > 0;
+        self.empty_fetches += usize::from(has_asked);
         if let Some(records) = acquired {
             self.empty_fetches = 0;
-            let Waiter { request: (call, reply), receive, .. } =
-                self.waiters.pop_front().expect("REST-8 a request is waiting");
-            let _ = reply.send(self.deliver(&call, receive.format, records).await);
+            let waiter = self.waiters.pop_front().expect("REST-8 a request is waiting");
+            match self.deliver(&waiter.request.0, waiter.receive.format, records).await.transpose() {
+                Some(reply) => drop(waiter.request.1.send(reply)),
+                // The leader may have more behind these offsets, so it is asked again.
+                None => {
+                    has_asked = false;
+                    self.waiters.push_front(waiter);
+                }
+            }
         }
+        self.fetches += usize::from(has_asked);
         let (fetches, now) = (self.fetches, Instant::now());
         let is_over = |waiter: &Waiter| {
             let has_asked_all = leaders > 0 && fetches - waiter.fetches >= leaders;
@@ -230,8 +237,14 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns acquired records. If the response is lost, their locks expire.
-    async fn deliver(&mut self, call: &Call, format: Format, mut records: SharedRecords) -> Result<Reply> {
+    /// Returns acquired records, or `None` if their offsets have none, as those of transaction markers. If the response is lost, their
+    /// locks expire.
+    async fn deliver(
+        &mut self,
+        call: &Call,
+        format: Format,
+        mut records: SharedRecords,
+    ) -> Result<Option<Reply>> {
         let rendered = render(call, format, &mut records, &mut self.held).await;
         match &rendered {
             Ok(_) => self.consumer.hold(records),
@@ -299,7 +312,12 @@ impl Queue {
 }
 
 /// A worker must see every record that has been acquired, even one that cannot be decoded now. Releasing it here would use up its deliveries.
-async fn render(call: &Call, format: Format, records: &mut SharedRecords, held: &mut Held) -> Result<Reply> {
+async fn render(
+    call: &Call,
+    format: Format,
+    records: &mut SharedRecords,
+    held: &mut Held,
+) -> Result<Option<Reply>> {
     let client = call.client().await?;
     let mut named = SchemaNames::new(&client, format);
     if named.is_needed {
@@ -342,5 +360,5 @@ async fn render(call: &Call, format: Format, records: &mut SharedRecords, held: 
     }
     out.push(b']');
     call.gateway.consumed.fetch_add(count, Ordering::Relaxed);
-    Ok(Reply::new(200, out))
+    Ok((count > 0).then(|| Reply::new(200, out)))
 }

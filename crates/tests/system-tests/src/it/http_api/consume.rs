@@ -1,5 +1,7 @@
 //! Consuming over HTTP: instances, reads without one, server-sent events and queues.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
@@ -252,6 +254,10 @@ fn aborted(nodes: &Nodes) -> Result<()> {
     let first = |value| json!({"key": "a", "value": value, "partition": 0});
     let half_valid = json!({"records": [first("refused"), {"value": "no key", "partition": 1}]});
     nodes.send("POST /topics/charges", &headers, half_valid.to_string(), 422)?;
+    // The marker of the aborted transaction does not end the wait.
+    let start = Instant::now();
+    expect(&receive(1_500)?, json!([]))?;
+    ensure!(start.elapsed() >= Duration::from_millis(1_500), "an empty response after {:?}", start.elapsed());
     nodes.send("POST /topics/charges", &headers, json!({"records": [first("paid")]}).to_string(), 200)?;
     expect(&field(&array(receive(20_000)?)?, "value"), json!(["paid"]))
 }
