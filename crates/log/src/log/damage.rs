@@ -29,10 +29,27 @@ pub(super) struct InvalidBatch {
     pub(super) altered_until: Option<u64>,
 }
 
-/// Whether a power loss can explain the bytes of a batch at `position`: a sector that was never written reads as zeros.
-pub(super) fn has_blank_sector(bytes: &[u8], position: u32) -> bool {
+/// Whether a power loss can explain the bytes of a batch at `position`, which should begin at offset `base`: a sector that was never
+/// written reads as zeros.
+pub(super) fn has_blank_sector(
+    file: &dyn DiskFile,
+    bytes: &[u8],
+    position: u32,
+    base: Offset,
+) -> io::Result<bool> {
+    let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
     let (head, rest) = bytes.split_at((SECTOR - position as usize % SECTOR).min(bytes.len()));
-    rest.chunks(SECTOR).chain([head]).any(|sector| sector.iter().all(|byte| *byte == 0))
+    let (sectors, tail) = rest.as_chunks::<SECTOR>();
+    // An intact batch begins and ends with zeros, which may be all that it has in a sector.
+    if (is_blank(head) && !base.to_be_bytes().starts_with(head)) || sectors.iter().any(|it| is_blank(it)) {
+        return Ok(true);
+    }
+    if tail.is_empty() {
+        return Ok(false);
+    }
+    let mut last = [0; SECTOR];
+    file.read_stored_at(&mut last, u64::from(position) + (bytes.len() - tail.len()) as u64)?;
+    Ok(is_blank(&last))
 }
 
 /// Returns the end of the invalid batch at `position` of a file of `len` bytes, if its CRC shows that only its base offset, length
@@ -43,7 +60,8 @@ pub(super) fn end_by_crc(
     base: Offset,
 ) -> io::Result<Option<u64>> {
     let mut header = [0; HEADER_SIZE];
-    if file.read_stored_at(&mut header, position.into())? < HEADER_SIZE || has_blank_sector(&header, position)
+    if file.read_stored_at(&mut header, position.into())? < HEADER_SIZE
+        || has_blank_sector(file, &header, position, base)?
     {
         return Ok(None);
     }

@@ -290,11 +290,14 @@ impl Log {
                 None => break,
                 Some((_, Found::Valid(entry, next_epoch))) => (entry, next_epoch),
                 Some((position, Found::Flawed(flaw, bytes))) => {
-                    let altered = bytes
-                        .filter(|it| matches!(flaw, Flaw::Invalid(_)) && !has_blank_sector(it, position));
-                    let altered_until = end_by_crc(&*file, (position, end), replay.end())
-                        .map_err(|source| files.read_error(FileKind::Log, source))?
-                        .or(altered.map(|bytes| u64::from(position) + bytes.len() as u64));
+                    let read_error = |source| files.read_error(FileKind::Log, source);
+                    let mut altered_until =
+                        end_by_crc(&*file, (position, end), replay.end()).map_err(read_error)?;
+                    if let (None, Flaw::Invalid(_), Some(bytes)) = (altered_until, &flaw, bytes)
+                        && !has_blank_sector(&*file, bytes, position, replay.end()).map_err(read_error)?
+                    {
+                        altered_until = Some(u64::from(position) + bytes.len() as u64);
+                    }
                     invalid = Some(InvalidBatch { position, reason: flaw.to_string(), altered_until });
                     break;
                 }

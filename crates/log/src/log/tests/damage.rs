@@ -70,6 +70,27 @@ fn no_changed_bit_before_another_synced_batch_is_a_torn_tail() {
 }
 
 #[test]
+fn the_zeros_of_an_intact_batch_are_no_blank_sector() {
+    // The second batch begins and ends at every position of a sector.
+    for padding in 100..612 {
+        let mut first = BatchBuilder::new(0);
+        first.append(&NewRecord::new(NOW, None, Some(&vec![1; padding])));
+        let first = first.build();
+        // Its base offset, its length, and a record.
+        for at in [7, 11, 100] {
+            let (bench, mut log) = empty_log(LogConfig { flush_messages: 1, ..LogConfig::default() });
+            append(&mut log, &first).unwrap();
+            fill(&mut log, 2, 5);
+            log.close().unwrap();
+            let mut bytes = bench.file(&name(0, "log"));
+            bytes[first.len() + at] ^= 0x20;
+            bench.overwrite(&name(0, "log"), &bytes);
+            bench.assert_damaged(false, 0);
+        }
+    }
+}
+
+#[test]
 fn the_last_segment_is_not_cut_below_the_recovery_point() {
     for clean in [true, false] {
         let (bench, _) = closed();

@@ -81,7 +81,7 @@ fn unwritten_sector_truncates_the_log_and_deletes_later_segments() {
     let (bench, all) = closed();
     let size = batch(5, NOW).len();
     let mut bytes = bench.file(MIDDLE);
-    bytes[1024..2 * size].fill(0);
+    bytes[1024..1536].fill(0);
     bench.overwrite(MIDDLE, &bytes);
     let (mut log, report) = bench.open(false, 0);
     assert_eq!(log.log_end(), 25);
