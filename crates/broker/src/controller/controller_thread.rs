@@ -12,6 +12,7 @@ use ottla_quorum::{Handle, ProposeError};
 use super::lead::LeadershipWatch;
 use super::metrics::ControllerMetrics;
 use super::{Committed, ControllerContext, Unavailable};
+use crate::lifecycle::Lifecycle;
 
 /// A closure to run on the controller thread.
 pub(super) type Job = Box<dyn FnOnce(&mut ControllerThread) + Send>;
@@ -46,6 +47,7 @@ pub(super) struct ControllerThread {
     clock: Instant,
     lead: LeadershipWatch,
     metrics: Arc<ControllerMetrics>,
+    lifecycle: Arc<Lifecycle>,
 }
 
 impl ControllerThread {
@@ -55,8 +57,9 @@ impl ControllerThread {
         events: Sender<Event>,
         lead: LeadershipWatch,
         metrics: Arc<ControllerMetrics>,
+        lifecycle: Arc<Lifecycle>,
     ) -> ControllerThread {
-        ControllerThread { controller, quorum, events, clock: Instant::now(), lead, metrics }
+        ControllerThread { controller, quorum, events, clock: Instant::now(), lead, metrics, lifecycle }
     }
 
     /// Processes events until [`Event::Stop`].
@@ -146,6 +149,7 @@ impl ControllerThread {
                 Effect::Answer { answer: respond, outcome } => respond(outcome),
                 Effect::Active(epoch) => self.lead.set(epoch),
                 Effect::Resign { epoch } => self.quorum.resign(epoch),
+                Effect::Failed(why) => self.lifecycle.fail(&why),
             }
         }
     }

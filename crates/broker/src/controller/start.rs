@@ -40,7 +40,8 @@ const KRAFT_VERSIONS: VersionRange = VersionRange { min: 0, max: 1 };
 /// The quorum's startup settings, read and validated before anything on disk changes.
 pub(crate) struct QuorumStartup {
     replica: ReplicaConfig,
-    bootstrap: Bootstrap,
+    /// The initial metadata of a new cluster, or the damage to its file.
+    bootstrap: Result<Bootstrap, String>,
     controllers: Vec<Listener>,
     metadata_log: std::path::PathBuf,
 }
@@ -147,9 +148,21 @@ impl ControllerHost {
                 .then_some(config.replication.leader_imbalance_check_interval_ms),
             unclean_ms: config.replication.unclean_election_interval_ms,
         };
-        let controller = QuorumController::new(controller, bootstrap, seed, periods);
-        let controller =
-            ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone(), metrics.clone());
+        let records = bootstrap.clone().unwrap_or_else(|_| Bootstrap::missing());
+        let mut controller = QuorumController::new(controller, records, seed, periods);
+        if let Err(damage) = bootstrap {
+            controller.refuse_to_bootstrap(format!(
+                "{damage}; without these records, the new cluster would lack its features and users\n    next: format this node again"
+            ));
+        }
+        let controller = ControllerThread::new(
+            controller,
+            quorum.clone(),
+            events.clone(),
+            lead.clone(),
+            metrics.clone(),
+            lifecycle.clone(),
+        );
         let controller =
             spawn(("controller", "controller thread"), lifecycle, move || controller.run(&controller_inbox))?;
         Ok(ControllerHost {
@@ -268,8 +281,6 @@ fn check_metadata_log(dirs: &Dirs, offer: FeatureSet) -> Result<i16, StartError>
     });
     match surveyed {
         Ok(()) => Ok(kraft_version),
-        // The quorum fetches a damaged log again, or reports it.
-        Err(SurveyError::Snapshot(error)) if error.is_damage() => Ok(kraft_version),
         Err(error @ SurveyError::Refused { .. }) => Err(newer_release_error(error, path)),
         Err(error) => Err(StartError::Quorum(format!(
             "{error}\n    nothing was changed; next: restore this directory from a backup, or, if its topics are not needed, reformat the node"
@@ -285,32 +296,22 @@ fn newer_release_error(cause: impl Display, directory: &Path) -> StartError {
     ))
 }
 
-/// Reads the bootstrap records of a new cluster.
-fn read_bootstrap(dirs: &Dirs, offer: FeatureSet) -> Result<Bootstrap, StartError> {
+/// Reads the bootstrap records of a new cluster. Damage to them is the inner error, because a node of an existing cluster can start.
+fn read_bootstrap(dirs: &Dirs, offer: FeatureSet) -> Result<Result<Bootstrap, String>, StartError> {
     let path = dirs.metadata.path();
-    let values = match format::read_bootstrap(&**dirs.metadata.disk(), path) {
-        // A new cluster would get the default features and no users in their place.
-        Err(error) if error.is_damage() && has_metadata_records(dirs) => {
+    match format::read_bootstrap(&**dirs.metadata.disk(), path) {
+        Ok(None) => Ok(Ok(Bootstrap::missing())),
+        Ok(Some(values)) => bootstrap(&values, offer).map(Ok).map_err(|why| {
+            newer_release_error(format!("{}: {why}", path.join(format::BOOTSTRAP_FILE).display()), path)
+        }),
+        Err(error) if error.is_damage() => {
             tracing::warn!(
                 "{error}; going on without these records, which only the first controller of a new cluster needs"
             );
-            None
+            Ok(Err(error.to_string()))
         }
-        read => read.map_err(|error| StartError::Quorum(error.to_string()))?,
-    };
-    let Some(values) = values else { return Ok(Bootstrap::missing()) };
-    bootstrap(&values, offer).map_err(|why| {
-        newer_release_error(format!("{}: {why}", path.join(format::BOOTSTRAP_FILE).display()), path)
-    })
-}
-
-fn has_metadata_records(dirs: &Dirs) -> bool {
-    let (disk, path) = (dirs.metadata.disk(), dirs.metadata.path().join(ottla_quorum::METADATA_DIRECTORY));
-    disk.list(&path).unwrap_or_default().into_iter().any(|entry| {
-        let file = path.join(entry.name);
-        file.extension().is_some_and(|it| it == "log")
-            && disk.stat(&file).is_ok_and(|stat| stat.is_some_and(|it| it.len > 0))
-    })
+        Err(error) => Err(StartError::Quorum(error.to_string())),
+    }
 }
 
 fn bootstrap(values: &[Bytes], offer: FeatureSet) -> Result<Bootstrap, String> {

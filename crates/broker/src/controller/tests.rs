@@ -73,8 +73,14 @@ impl Host {
         let periods = Periods { no_op_ms, balance_ms: Some(1), unclean_ms: 1 };
         let lead = LeadershipWatch::default();
         let controller = QuorumController::new(controller, bootstrap, 7, periods);
-        let controller =
-            ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone(), Arc::default());
+        let controller = ControllerThread::new(
+            controller,
+            quorum.clone(),
+            events.clone(),
+            lead.clone(),
+            Arc::default(),
+            Arc::default(),
+        );
         let controller = std::thread::spawn(move || controller.run(&inbox));
         assert!(lead.wait(TEST_TIMEOUT), "a lone voter leads");
         Host { quorum, driver, controller, events, committed, lead }

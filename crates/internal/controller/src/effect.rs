@@ -28,6 +28,8 @@ pub enum Effect<A> {
         /// The epoch.
         epoch: i32,
     },
+    /// Stop the node, for this reason.
+    Failed(String),
 }
 
 /// The reason why a decision was not committed, or may not have been.

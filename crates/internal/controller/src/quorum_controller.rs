@@ -63,6 +63,8 @@ struct Appended<A> {
 pub struct QuorumController<A> {
     controller: Controller,
     bootstrap: Bootstrap,
+    /// Why this node cannot start a new cluster.
+    bootstrap_error: Option<String>,
     random: Seeded,
     periodic_tasks: PeriodicTasks,
     /// The epoch this node leads while it is active.
@@ -91,6 +93,7 @@ impl<A> QuorumController<A> {
         QuorumController {
             controller,
             bootstrap,
+            bootstrap_error: None,
             random: Seeded(seed),
             periodic_tasks,
             epoch: -1,
@@ -102,6 +105,11 @@ impl<A> QuorumController<A> {
             waiting: VecDeque::new(),
             effects: VecDeque::new(),
         }
+    }
+
+    /// Makes this node fail with `why` if it would have to write the initial metadata, because its own copy is lost.
+    pub fn refuse_to_bootstrap(&mut self, why: String) {
+        self.bootstrap_error = Some(why);
     }
 
     /// Returns the metadata state machine.
@@ -292,6 +300,11 @@ impl<A> QuorumController<A> {
     }
 
     fn activate(&mut self, epoch: i32, now_ms: i64) {
+        if let Some(why) = &self.bootstrap_error
+            && self.controller.image().features.metadata_version.is_none()
+        {
+            return self.effects.push_back(Effect::Failed(why.clone()));
+        }
         self.epoch = epoch;
         self.next_offset = self.committed + 1;
         let first = self.controller.activate(&self.bootstrap, now_ms);

@@ -42,7 +42,7 @@ pub enum SurveyError {
 /// Calls `record` for every record that a start would replay: those of the latest snapshot and of the log
 /// after it, committed or not. Calls `kraft_version` for every `kraft.version` record.
 ///
-/// Changes nothing. Stops without an error where the log is damaged, because recovery reports that.
+/// Changes nothing. Skips the rest of a damaged snapshot or segment without an error, because recovery deals with that.
 ///
 /// # Errors
 /// A callback's error with the record's position, or a file that cannot be read.
@@ -66,8 +66,11 @@ pub fn survey(
     let newest = names().filter_map(complete).map(|(id, _)| id).max();
     let mut from = 0;
     if let Some(id) = newest {
-        from = id.end_offset;
-        snapshot(disk, &snapshots::path(&directory, id), record, kraft_version)?;
+        match snapshot(disk, &snapshots::path(&directory, id), record, kraft_version) {
+            Ok(()) => from = id.end_offset,
+            Err(SurveyError::Snapshot(error)) if error.is_damage() => {}
+            Err(error) => return Err(error),
+        }
     }
     let mut segments: Vec<(i64, &str)> =
         names().filter_map(|name| Some((base_offset(name)?, name))).collect();

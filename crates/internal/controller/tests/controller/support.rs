@@ -86,6 +86,7 @@ impl Node {
                 Effect::Append { epoch, values } => self.appended.push_back((epoch, values)),
                 Effect::Answer { answer, outcome } => self.responses.push((answer, outcome)),
                 Effect::Active(epoch) => self.active.push(epoch),
+                Effect::Failed(why) => panic!("{why}"),
                 Effect::Resign { epoch } => self.resigned.push(epoch),
             }
         }

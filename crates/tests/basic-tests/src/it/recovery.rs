@@ -28,6 +28,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
         "one of three voters starts with damaged snapshots, and fetches the metadata again",
         snapshots,
     );
+    tally.check("a new cluster does not start without its damaged bootstrap records", bootstrap);
     Ok(())
 }
 
@@ -130,6 +131,24 @@ fn metadata() -> Result<()> {
     Ok(())
 }
 
+fn bootstrap() -> Result<()> {
+    let site = Site::fresh("it-recovery-bootstrap")?;
+    site.format(System::Ottla)?;
+    for (path, mut bytes) in super::contents(&site.data()) {
+        if path.ends_with("bootstrap.checkpoint") {
+            *bytes.last_mut().context("an empty snapshot")? ^= 1;
+            fs::write(path, bytes)?;
+        }
+    }
+    // The second start finds the records of an election in its log.
+    for _ in 0..2 {
+        let mut start = System::Ottla.program("kafka-server-start")?;
+        let words = ["bootstrap.checkpoint", "format this node again"];
+        expect_failure(start.arg(site.properties()).current_dir(&site.dir), &words)?;
+    }
+    Ok(())
+}
+
 fn snapshots() -> Result<()> {
     let mut nodes = Nodes::make(System::Ottla, "recovery-snapshots", Shape::Combined(3), Voters::Static)?;
     nodes.configure(1, &[("metadata.log.max.record.bytes.between.snapshots", "1")])?;
@@ -149,12 +168,17 @@ fn snapshots() -> Result<()> {
         *bytes.last_mut().context("an empty snapshot")? ^= 1;
         fs::write(path, bytes)?;
     }
+    // It is killed once more while its log is still empty.
+    [2, 3].into_iter().try_for_each(|id| nodes.pause(id, true))?;
+    nodes.start(1)?;
+    wait_for("the damaged files to be set aside", || {
+        let node = nodes.node(1);
+        ensure!(node.log().contains("it is fetched again from the active controller"), "{}", node.tail());
+        Ok(())
+    })?;
+    nodes.kill(1)?;
+    [2, 3].into_iter().try_for_each(|id| nodes.pause(id, false))?;
     nodes.rejoin(1, "kept")?;
-    ensure!(
-        nodes.node(1).log().contains("it is fetched again from the active controller"),
-        "{}",
-        nodes.node(1).tail()
-    );
     nodes.no_panic()
 }
 

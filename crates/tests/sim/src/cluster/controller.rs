@@ -88,6 +88,7 @@ impl World {
                     answers.push((route, outcome.map_or(NodeResponse::NotController, |_| response)));
                 }
                 Effect::Active(_) => {}
+                Effect::Failed(why) => panic!("{why}"),
                 Effect::Resign { epoch } => process.replica.resign(time, epoch),
             }
         }
