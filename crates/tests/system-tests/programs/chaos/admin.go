@@ -43,7 +43,7 @@ func (a admin) createTopics() error {
 			set("remote.storage.enable", "true")
 			set("local.retention.ms", "2000")
 		}
-				if name == "web" || name == "middle" || name == "table" {
+		if name == "web" || name == "middle" || name == "table" {
 			// src/chaos/tables.rs has the same topics.
 			set("ottla.iceberg.mode", "auto")
 		}

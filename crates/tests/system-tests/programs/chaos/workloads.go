@@ -46,7 +46,7 @@ func (w *workloads) start() {
 	w.writeInput("source")
 	w.writeInput("queue")
 	w.writeTable()
-		w.writeTableInTransactions()
+	w.writeTableInTransactions()
 	w.writeOverHTTP()
 	for member := range 2 {
 		w.copyExactlyOnce("classic", member, "source", "middle")
