@@ -25,7 +25,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [sim-long, it-long, stores, upgrade, deployment, librdkafka, librdkafka-groups, chaos-long, kafka-long, kafka-releases, tutorials, console-pages, tools, clients, registry-connect, franz-go, mutants, reproducible, features, packages, benchmarks, fuzz, deny]
+        stage: [sim-long, it-long, tiered-faults, stores, upgrade, deployment, librdkafka, librdkafka-groups, chaos-long, kafka-long, kafka-releases, tutorials, console-pages, tools, clients, registry-connect, franz-go, mutants, reproducible, features, packages, benchmarks, fuzz, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     env:

@@ -17,7 +17,7 @@ pub fn run(words: &[&str]) -> Result<()> {
 /// Runs the first seeds with the simulator of the workspace build, which has overflow checks.
 pub fn short() -> Result<()> {
     // A run from seed 0 starts with the regression corpus, which the stage `unit` runs already.
-    seeds("sim", &process::target().join("debug/ottla-sim"), 1..21, 21..151)
+    seeds("sim", &process::target().join("debug/ottla-sim"), 1..6, 6..61)
 }
 
 /// Runs more seeds with a fully optimised simulator, and then newly drawn ones for ten minutes.

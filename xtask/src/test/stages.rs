@@ -90,7 +90,6 @@ pub const STAGES: &[Stage] = {
         system("kafka", Gate, &["compat wire", "compat config", "compat disk", "compat mixed --short"])
             .needs(JAVA_AND_KCAT),
         system("docs", Gate, &["docs --check"]),
-        system("tiered-faults", Gate, &["it --set tiered-faults"]),
         system("it-features", Gate, &["it --set features"]),
         system("console", Gate, &["it --set console"]),
         system("chaos", Gate, &["chaos --short"]),
@@ -98,6 +97,7 @@ pub const STAGES: &[Stage] = {
         compute("checkers", Gate, unit::system_tests).after(Build::SystemTests),
         compute("sim-long", Long, sim::long),
         system("it-long", Long, &["it --set long"]),
+        system("tiered-faults", Long, &["it --set tiered-faults"]),
         system("stores", Long, &["it --set stores"]),
         system("upgrade", Long, &["it --set upgrade"]),
         system("deployment", Long, &["it --set deployment"]),
