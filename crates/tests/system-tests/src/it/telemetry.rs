@@ -76,7 +76,8 @@ fn clients() -> Result<()> {
     producer.end(false)?;
     librdkafka.end(false)?;
     programs::until("forgotten", LIMIT, || {
-        Ok(!get(port, "/metrics?only=node")?.body.contains("orders-java"))
+        // The client's traffic, which the broker counts itself, stays.
+        Ok(!get(port, "/metrics?only=node")?.body.contains("client_id=\"orders-java\",client_instance_id="))
     })?;
     println!("      {metrics} metrics of a producer");
     no_panic(&server.log())

@@ -84,6 +84,8 @@ impl Node {
         let second = parent.join("data-2");
         self.set("log.dirs", format!("{},{}", self.data().display(), second.display()));
         self.set("metadata.log.dir", self.dir.join("metadata").display());
+        // The audit topic would take a turn when new partitions alternate between the directories.
+        self.set("ottla.audit.enable", "false");
         second
     }
 

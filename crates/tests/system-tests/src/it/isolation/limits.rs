@@ -155,7 +155,8 @@ pub fn memory() -> Result<()> {
             total >> 20
         );
         print_usage(node)?;
-        consumers.iter_mut().step_by(1000).try_for_each(SlowConsumer::finish)?;
+        // The budget of responses may close the connections that have waited longest.
+        consumers.iter_mut().skip(5_000).step_by(500).try_for_each(SlowConsumer::finish)?;
         drop((consumers, senders));
         probes.advance().context("after the slow clients have left")?;
         drop(probes);
