@@ -57,7 +57,7 @@ pub(super) struct Wanted {
     pub(super) topic_id: Uuid,
     pub(super) leader_epoch: i32,
     pub(super) position: Position,
-    /// It changes whenever the position must be validated again.
+    /// It changes whenever the next response must have the partition.
     pub(super) token: u64,
 }
 
@@ -231,14 +231,23 @@ impl State {
         self.lanes.entry(lane).or_default().insert(id.clone());
     }
 
-    /// Discards the responses in flight for the partition, and waits until its leader has validated the position.
-    fn revalidate(&mut self, id: &PartitionId) {
+    /// Discards the responses in flight for the partition, and makes the next one report on it even if it is idle.
+    fn fetch_again(&mut self, id: &PartitionId) {
         self.next_token += 1;
         let token = self.next_token;
         let Some(partition) = self.partition_mut(id) else { return };
         partition.token = token;
         partition.has_caught_up = false;
         partition.cursor.iter_mut().for_each(|cursor| cursor.is_at_end = false);
+        self.notify_fetcher(id);
+    }
+
+    /// Fetches the partition again, and waits until its leader has validated the position.
+    fn revalidate(&mut self, id: &PartitionId) {
+        if self.partition(id).is_none() {
+            return;
+        }
+        self.fetch_again(id);
         if self.is_surveyed(&id.topic) {
             self.unready.insert(id.clone());
             self.drop_surveys();
@@ -246,7 +255,6 @@ impl State {
         } else {
             self.unready.remove(id);
         }
-        self.notify_fetcher(id);
     }
 
     /// Reads the partition from another position, or stops reading it.

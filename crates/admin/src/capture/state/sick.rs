@@ -65,15 +65,17 @@ impl State {
 
     /// Records that no partition of the broker can be read.
     pub(in crate::capture) fn fail_broker(&mut self, broker: i32, failure: &Failure) {
-        let is_led =
-            |partition: &super::Partition| partition.leader.id == broker && partition.cursor.is_some();
-        let mut names = Vec::new();
-        for (name, topic) in &mut self.topics {
-            for partition in topic.partitions.iter_mut().filter(|partition| is_led(partition)) {
-                partition.has_caught_up = false;
-                names.push(name.clone());
+        let (mut names, mut caught_up) = (Vec::new(), Vec::new());
+        for (name, topic) in &self.topics {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if partition.leader.id == broker && partition.cursor.is_some() {
+                    names.push(name.clone());
+                    caught_up.extend(partition.has_caught_up.then(|| PartitionId::new(name.clone(), index)));
+                }
             }
         }
+        // The failure may be another connection's, and a fetch session that lives on omits idle partitions.
+        caught_up.iter().for_each(|id| self.fetch_again(id));
         names.dedup();
         // If a coordinator cannot be reached either, there is no point, whichever topics are left out.
         if names.iter().any(|name| is_coordinators(name)) {

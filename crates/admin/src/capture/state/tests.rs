@@ -6,6 +6,7 @@ use ottla_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use ottla_records::{BatchBuilder, NewRecord};
 
 use super::*;
+use crate::capture::session::Session;
 use crate::capture::{CaptureEvent, SourceTopic, TopicFilter};
 
 const LANE: Lane = Lane { broker: 1, is_coordinators: false };
@@ -296,6 +297,28 @@ fn a_topic_without_a_leader_is_left_out_after_a_while_and_joins_again() {
     let info = FetchInfo { sent_ms: 0, bytes: 0, has_space: false };
     state.handle_fetched(&sick, &response(None, 0), info, &mut false);
     assert_eq!(next_point(&mut state), Some((names(&["sick", "t"]), names(&[]))));
+}
+
+#[test]
+fn an_idle_topic_joins_again_after_another_connection_to_its_leader_has_failed() {
+    let (mut state, mut session) = (sought(None), Session::default());
+    // Like a broker, it responds only for the partitions that a request names, because none has new records.
+    let mut poll = |state: &mut State| {
+        state.take_changes(LANE).iter().for_each(|id| session.set(id, state.wanted(LANE, id)));
+        if !session.request(Instant::now()).topics.is_empty() {
+            fetch(state, None, 0, 0);
+        }
+        session.advance(1);
+    };
+    poll(&mut state);
+    let failure = Failure::Retriable("a survey has timed out".to_owned());
+    state.fail_broker(1, &failure);
+    state.age_sicknesses(12);
+    state.fail_broker(1, &failure);
+    state.age_sicknesses(5);
+    assert_eq!(next_point(&mut state), None, "the leader has not responded since");
+    poll(&mut state);
+    assert_eq!(next_point(&mut state), Some((vec!["t".to_owned()], Vec::new())));
 }
 
 #[test]

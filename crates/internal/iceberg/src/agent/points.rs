@@ -124,9 +124,10 @@ impl Points {
             match event {
                 CaptureEvent::Topics(topics) => self.seek(&mut capture, &topics, &mut sought),
                 CaptureEvent::Point(point) => drop(self.latest.send_replace(point)),
-                // The table finds out whether that concerns its own offsets, and wants the topic again.
+                // The table finds out whether that concerns its own offsets, and wants the topic again, from a new capture.
                 CaptureEvent::Diverged { partition, .. } | CaptureEvent::Stale(partition) => {
                     self.wanted.send_modify(|all| drop(all.remove(&*partition.topic)));
+                    return Ok(());
                 }
                 _ => {}
             }
