@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::lifecycle::resources;
 use crate::lifecycle::supervise::Supervised;
@@ -31,6 +31,8 @@ use replica_fetcher::{Change, ReplicaFetcher};
 
 /// The delay that batches consecutive changes.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
+/// The delay after a thread could not be started, as for lack of file descriptors.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// On a machine with fewer cores, this many leaders still get a thread each, because a fetcher may wait for fsyncs.
 const MIN_THREADS_PER_DIR: usize = 4;
@@ -101,10 +103,11 @@ impl ReplicaFetcherManager {
         }
         loop {
             let changed = queue.take().await;
-            if let Err(error) = self.state.lock().assign(&replicas, changed) {
-                return replicas.fail(&format!("failed to start a replica fetcher: {error}"));
+            let result = self.state.lock().assign(&replicas, changed);
+            if let Err(error) = &result {
+                warn!("failed to start the thread of a replica fetcher: {error}; trying again");
             }
-            tokio::time::sleep(BATCH_DELAY).await;
+            tokio::time::sleep(if result.is_ok() { BATCH_DELAY } else { RETRY_DELAY }).await;
         }
     }
 
@@ -155,11 +158,12 @@ impl State {
         replicas.partitions().all().iter().for_each(|partition| replicas.brokers().notify_fetcher(partition));
     }
 
+    /// Gives each partition to its fetcher. One whose fetcher cannot be started is queued again, and the others go on.
     fn assign(&mut self, replicas: &Arc<ReplicaManager>, changed: Vec<Arc<Partition>>) -> io::Result<()> {
         if self.is_stopped {
             return Ok(());
         }
-        let mut touched = HashSet::new();
+        let (mut touched, mut result) = (HashSet::new(), Ok(()));
         for partition in changed {
             let key = (partition.topic_id(), partition.index());
             let (address, dir) = (Arc::as_ptr(&partition).addr(), partition.dir());
@@ -187,10 +191,18 @@ impl State {
             }
             let Some(followed) = followed else { continue };
             let route = followed.route;
-            let is_added = self.assigned.insert(key, followed).is_none();
-            let known = self.fetcher(replicas, route)?;
+            let is_added = !self.assigned.contains_key(&key);
+            let known = match self.fetcher(replicas, route) {
+                Ok(known) => known,
+                Err(error) => {
+                    replicas.brokers().notify_fetcher(&partition);
+                    result = Err(error);
+                    continue;
+                }
+            };
             known.fetcher.put(Change::Join(key, partition), is_new);
             known.partitions += usize::from(is_added);
+            self.assigned.insert(key, followed);
             touched.insert(route);
         }
         for route in touched {
@@ -200,7 +212,7 @@ impl State {
                 Entry::Vacant(_) => {}
             }
         }
-        Ok(())
+        result
     }
 
     /// Returns the fetcher of a route, and starts it and its thread if necessary.

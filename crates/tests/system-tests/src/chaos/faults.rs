@@ -130,16 +130,10 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             }
             Ok(())
         }
-        Fault::ExhaustDescriptors(id) => {
-            let prlimit = |arguments: &[&str]| {
-                let pid = format!("--pid={}", cluster.node(id).pid()?);
-                process::checked(Command::new("prlimit").arg(pid).args(arguments), TIMEOUT)
-            };
-            let limit = prlimit(&["--nofile", "--output=SOFT", "--noheadings"])?;
-            prlimit(&["--nofile=3:"])?;
+        Fault::ExhaustDescriptors(id) => host::without_descriptors(cluster.node(id).pid()?, || {
             hold();
-            prlimit(&[&format!("--nofile={}:", limit.trim())]).map(drop)
-        }
+            Ok(())
+        }),
         Fault::FullDisk { node, kill } => {
             let node = cluster.node(node);
             let path = node.disk().join("filler");

@@ -191,3 +191,14 @@ impl Cgroup {
         }
     }
 }
+
+/// Runs `during` while the process can open no file or socket.
+pub fn without_descriptors(pid: u32, during: impl FnOnce() -> Result<()>) -> Result<()> {
+    let prlimit = |arguments: &[&str]| {
+        process::checked(Command::new("prlimit").arg(format!("--pid={pid}")).args(arguments), TIMEOUT)
+    };
+    let limit = prlimit(&["--nofile", "--output=SOFT", "--noheadings"])?;
+    prlimit(&["--nofile=3:"])?;
+    let result = during();
+    result.and(prlimit(&[&format!("--nofile={}:", limit.trim())]).map(drop))
+}

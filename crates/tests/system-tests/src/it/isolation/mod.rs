@@ -26,6 +26,8 @@ pub fn run(tally: &mut Tally, system: System) {
         return;
     }
     tally.check("num.network.threads is changed at run time", reconfigure::network_threads);
+    tally
+        .check("replica fetchers start once there are file descriptors again", reconfigure::replica_fetchers);
     tally.check("a frozen directory delays only its writers: one network thread", || {
         disks::frozen_directory(1)
     });

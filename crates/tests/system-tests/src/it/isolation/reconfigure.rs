@@ -1,4 +1,4 @@
-//! Network threads and listeners change at run time.
+//! Network threads, replica fetchers and listeners change at run time.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use anyhow::{Result, ensure};
 
 use super::{explained, ottla};
 use crate::client::Client;
-use crate::cluster::rig::{Node, Program, Rig, threads, wait_for};
+use crate::cluster::rig::load::plain_batch;
+use crate::cluster::rig::{Node, Program, Rig, host, threads, wait_for};
 use crate::process::scratch;
 use crate::server::{System, free_ports};
 
@@ -32,6 +33,40 @@ fn busy_threads(node: &Node) -> Result<Vec<String>> {
     // A thread without these connections still runs its timers.
     let least = spent.values().sum::<f64>() / 20.0;
     Ok(spent.into_iter().filter(|(_, seconds)| *seconds > least).map(|(name, _)| name).collect())
+}
+
+/// A node that needs new fetcher threads while it has no file descriptor keeps running, and replicates afterwards.
+pub fn replica_fetchers() -> Result<()> {
+    const PARTITIONS: i32 = 48;
+    let mut rig = Rig::started(&ottla(), &scratch("isolation-fetchers")?, 3, &[])?;
+    explained(&mut rig, |rig| {
+        rig.topic("all", PARTITIONS, &[("min.insync.replicas", "3")])?;
+        let node = rig.node(1);
+        let replicate = || {
+            let states = node.client()?.metadata("all")?.partitions;
+            states.iter().try_for_each(|(index, state)| {
+                ensure!(state.leader >= 0, "all-{index} has no leader");
+                rig.node(state.leader)
+                    .client()?
+                    .produce("all", &[*index], &plain_batch(1, 10).bytes())
+                    .map(drop)
+            })
+        };
+        wait_for("the replication", replicate)?;
+        let (mut client, pid) = (node.client()?, node.pid()?);
+        client.api_versions()?;
+        host::without_descriptors(pid, || {
+            client.configure(1, "num.replica.fetchers", "2")?;
+            wait_for("a failed start", || {
+                ensure!(
+                    node.log().contains("failed to start the thread of a replica fetcher"),
+                    "none is logged"
+                );
+                Ok(())
+            })
+        })?;
+        wait_for("the replication", replicate)
+    })
 }
 
 pub fn network_threads() -> Result<()> {
