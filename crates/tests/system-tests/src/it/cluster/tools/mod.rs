@@ -94,8 +94,8 @@ fn topics(system: System) -> Result<()> {
     nodes.kill(3)?;
     programs::until("short of replicas", SOON, || {
         let text = topics(&["--describe", "--under-replicated-partitions"])?;
-        // Twelve of `even`, two of `placed`.
-        Ok(text.lines().filter(|l| !l.trim().is_empty()).count() == 14)
+        let count = |topic: &str| text.lines().filter(|row| field(row, "Topic").is_ok_and(|it| it == topic)).count();
+        Ok((count("even"), count("placed")) == (12, 2))
     })?;
     let text = topics(&["--describe", "--under-replicated-partitions", "--topic", "even"])?;
     for row in text.lines().filter(|l| !l.trim().is_empty()) {
