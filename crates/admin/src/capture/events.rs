@@ -51,7 +51,13 @@ impl Events {
     pub(super) fn push(&mut self, event: CaptureEvent) {
         let mut bytes = EVENT_BYTES;
         if let CaptureEvent::Topics(topics) = &event {
-            let replaced = self.queue.pop_back_if(|last| matches!(last.event, CaptureEvent::Topics(_)));
+            // The caller must see that a topic was absent, because its partitions need new seeks when it returns.
+            let is_known =
+                |name: &String| self.delivered.get(name).is_some_and(|(id, _)| *id == topics[name].id);
+            let replaced = self.queue.pop_back_if(|last| {
+                matches!(&last.event, CaptureEvent::Topics(last)
+                    if topics.keys().all(|name| last.contains_key(name) || !is_known(name)))
+            });
             self.bytes -= replaced.map_or(0, |last| last.bytes);
             bytes += topics.len() * EVENT_BYTES;
         }

@@ -89,6 +89,8 @@ impl Points {
         sought: &mut BTreeSet<(Uuid, i32)>,
     ) {
         let all = self.wanted.borrow().clone();
+        // A topic returns if a node that was formatted again has answered for the cluster.
+        sought.retain(|(id, _)| topics.values().any(|topic| topic.id == *id));
         for (name, topic) in topics {
             let stable = all.get(name).filter(|it| it.id == topic.id).map_or(&[][..], |it| &it.stable);
             for index in (0..topic.partitions).filter(|index| sought.insert((topic.id, *index))) {
