@@ -74,6 +74,9 @@ pub struct TableState {
     pub dead_letters: Option<Stored>,
     /// The table has everything that a consumer could read at this time.
     pub complete_ms: i64,
+    /// By partition, the offset from which records that compaction has removed are a gap. It is 0 for a partition without one.
+    #[serde(default)]
+    pub uncompacted_from: Vec<i64>,
     /// The number of gaps.
     pub gaps: u64,
     /// The last of them.

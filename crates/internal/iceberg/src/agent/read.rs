@@ -41,6 +41,9 @@ pub(super) trait Receiver {
 
     /// Learns that the offsets from `from` to before `to` were deleted.
     fn gap(&mut self, partition: i32, from: i64, to: i64);
+
+    /// Learns that compaction has removed records, none of them at or after `to`, from a log that now ends at `end`.
+    fn compacted(&mut self, _partition: usize, _to: i64, _end: i64) {}
 }
 
 /// How far a pass over the partitions has come.
@@ -245,7 +248,14 @@ impl Reader<'_> {
             Ok(batches) => batches,
             Err(why) => return Ok(Err(why.to_string().into())),
         };
+        let mut next = before;
         for batch in batches.iter().filter(|batch| batch.next > before) {
+            if batch.header.is_some_and(|header| header.count <= header.last_offset_delta) {
+                receiver.compacted(cursor.partition, batch.next, chunk.end);
+            } else if batch.first > next {
+                receiver.compacted(cursor.partition, batch.first, chunk.end);
+            }
+            next = batch.next;
             match self.take_batch(cursor.partition, batch, receiver, decompressor).await? {
                 Ok(true) if Instant::now() < self.deadline => {}
                 ended => return Ok(ended),

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::convert::{BARE, Converter};
 use super::read::{Reader, list_offsets};
-use super::sink::{Sink, add_gap, location, partitioning};
+use super::sink::{Sink, add_gap, location, may_miss_records, partitioning};
 use super::task::Control;
 use super::{Agent, NAMESPACES, Topic};
 use crate::error::{Error, Result};
@@ -76,9 +76,9 @@ async fn first_state(
     let mut state = match known {
         Some(known) if known.topic_id == topic_id => TableState::clone(&known),
         earlier => {
-            let starts =
-                list_offsets(agent.cluster().await?, name, 0..topic.leaders.len(), OffsetSpec::Earliest)
-                    .await?;
+            let cluster = agent.cluster().await?;
+            let list = |spec| list_offsets(cluster, name, 0..topic.leaders.len(), spec);
+            let (starts, ends) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
             if let Some((warehouse, table)) =
                 earlier.as_ref().and_then(|it| Some((&it.warehouse, it.table.as_ref()?)))
             {
@@ -98,6 +98,7 @@ async fn first_state(
                 }),
                 cut: starts.into_iter().map(PartitionCut::at).collect(),
                 complete_ms: now_ms(),
+                uncompacted_from: ends,
                 ..TableState::default()
             }
         }
@@ -111,8 +112,13 @@ async fn first_state(
             "{why}; correct the setting, or build the table again with ottla table drop"
         )));
     }
-    if let Some((stopped_ms, tombstone_ms)) = state.stopped_ms.take().zip(topic.tombstone_ms)
-        && (now_ms() - stopped_ms > tombstone_ms || state.kind == Kind::Append)
+    // Among the records that are older than the table, a reader cannot tell what compaction has removed since.
+    let has_older_left =
+        state.cut.iter().zip(&state.uncompacted_from).any(|(cut, from)| cut.resume_offset() < *from);
+    if state.stopped_ms.take().is_some()
+        && has_older_left
+        && topic.tombstone_ms.is_some()
+        && may_miss_records(&state, topic.tombstone_ms)
     {
         add_gap(
             &mut state,
@@ -194,6 +200,7 @@ impl<'a> Session<'a> {
         let mut sink = Sink {
             name,
             config: &topic.config,
+            tombstone_ms: topic.tombstone_ms,
             scratch_dir: &agent.host.scratch_dir(),
             io: Io { store: self.store, tenure: &mut self.tenure },
             state: &mut self.state,

@@ -34,9 +34,16 @@ pub(super) fn add_gap(state: &mut TableState, name: &str, what: String) {
     state.last_gap = Some(Gap { time_ms: now_ms(), what });
 }
 
+/// Returns whether compaction may have removed a record that the table needs. One that has only the last record of each key
+/// needs just the tombstones, which stay for `tombstone_ms`.
+pub(super) fn may_miss_records(state: &TableState, tombstone_ms: Option<i64>) -> bool {
+    state.kind == Kind::Append || tombstone_ms.is_none_or(|ms| now_ms() - state.complete_ms > ms)
+}
+
 pub(super) struct Sink<'a> {
     pub(super) name: &'a str,
     pub(super) config: &'a TableConfig,
+    pub(super) tombstone_ms: Option<i64>,
     pub(super) scratch_dir: &'a Path,
     pub(super) io: Io<'a>,
     pub(super) state: &'a mut TableState,
@@ -141,5 +148,26 @@ impl Receiver for Sink<'_> {
             self.name
         );
         add_gap(self.state, self.name, what);
+    }
+
+    fn compacted(&mut self, partition: usize, to: i64, end: i64) {
+        let from = self.state.uncompacted_from.get(partition).copied().unwrap_or(0);
+        if to <= from || !may_miss_records(self.state, self.tombstone_ms) {
+            return;
+        }
+        // All that is missing up to the end is one gap.
+        let offsets = &mut self.state.uncompacted_from;
+        offsets.resize(offsets.len().max(partition + 1), 0);
+        offsets[partition] = end.max(to);
+        let name = self.name;
+        let what = match self.state.kind {
+            Kind::Append => {
+                format!("compaction removed records of {name}-{partition} before the table had them")
+            }
+            _ => format!(
+                "compaction may have removed tombstones of {name}-{partition} before the table had them"
+            ),
+        };
+        add_gap(self.state, name, what);
     }
 }

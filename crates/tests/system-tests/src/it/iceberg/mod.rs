@@ -23,10 +23,11 @@ pub const NEEDS: &[Need] = &[Need::Python];
 pub const STORES_NEED: &[Need] = &[Need::Python, Need::Jdk, Need::Maven];
 
 /// With these, files are merged and deleted while the nodes are killed.
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
     "ottla.iceberg.default.commit.interval.ms=200",
     "ottla.iceberg.snapshot.retention.ms=8000",
     "log.retention.check.interval.ms=200",
+    "log.cleaner.backoff.ms=200",
 ];
 
 pub fn run(tally: &mut Tally, _: System) {

@@ -23,6 +23,9 @@ pub(super) fn run(tally: &mut Tally, dev: &mut Dev) {
     });
     tally.check("Debezium's events give the current rows", || debezium(dev));
     tally.check("retention waits for a table that fails, and a deletion is a gap", || retention(dev));
+    tally.check("compaction that overtakes a table is a gap, and earlier compaction is none", || {
+        compaction(dev)
+    });
     tally.check("a new table has the records that only the tier still has", || tiered(dev));
     tally.check("a check finds a changed file, and a drop builds the table again", || damage(dev));
     tally.check("a table continues if its state does not start at offset 0", || later_start(dev));
@@ -190,6 +193,47 @@ fn retention(dev: &Dev) -> Result<()> {
     let health = ottla(dev, "status").unwrap_or_else(|error| error.to_string());
     ensure!(health.contains("the offsets 0 to 1 of brief-0 were deleted"), "{health}");
     wait_for("retention", || (start()? == 6).then_some(()).context("the records are kept"))
+}
+
+fn compaction(dev: &Dev) -> Result<()> {
+    let settings =
+        "-c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0 -c delete.retention.ms=1";
+    for mode in ["append", "upsert"] {
+        let topic = format!("overtaken-{mode}");
+        let write = |value: &str| {
+            sleep(Duration::from_millis(5));
+            post(dev, &topic, "json", json!({"records": [{"key": "k", "value": value}]}).to_string())
+        };
+        let write_and_compact = |value: &str| {
+            write(value)?;
+            wait_for("compaction", || {
+                write("later")?;
+                let records = dev.http(1).get(&format!("/topics/{topic}/records"))?.to_string();
+                ensure!(records.contains("later") && !records.contains(value), "{records:.500}");
+                Ok(())
+            })
+        };
+        let stop = || {
+            ottla(dev, &format!("topic set {topic} ottla.iceberg.mode=none"))?;
+            wait_for("the stop", || {
+                (status(dev, "describe", &topic)?["is_stopped"] == true).then_some(()).context("it runs")
+            })
+        };
+        let start_and_count_gaps = || {
+            ottla(dev, &format!("topic set {topic} ottla.iceberg.mode={mode}"))?;
+            wait_for("a flush", || Ok(status(dev, "flush", &topic)?["gaps"].clone()))
+        };
+        ottla(dev, &format!("topic create {topic} -p 1 {settings}"))?;
+        write_and_compact("older")?;
+        ensure!(start_and_count_gaps()? == 0, "a new {mode} table has a gap");
+        stop()?;
+        write("kept")?;
+        ensure!(start_and_count_gaps()? == 0, "an {mode} table has a gap, although it has every record");
+        stop()?;
+        write_and_compact("missed")?;
+        ensure!(start_and_count_gaps()? == 1, "{}", status(dev, "describe", &topic)?);
+    }
+    Ok(())
 }
 
 fn tiered(dev: &Dev) -> Result<()> {
