@@ -166,7 +166,7 @@ fn features(args: &[String], out: &mut Out) -> Result<(), Stop> {
         let call = if command == "describe" { "describeFeatures" } else { "updateFeatures" };
         let cluster = runtime::open_either(server, controller, &properties).await;
         let cluster = cluster.map_err(|exception| exception.calling(call))?;
-        if command == "upgrade"
+        if ["upgrade", "downgrade"].contains(&command)
             && ns.given("release_version")
             && updates.contains_key(KRAFT_VERSION)
             && has_static_quorum(&cluster, call).await?

@@ -61,9 +61,12 @@ fn unstable_levels_are_described_as_in_apache_kafka() -> Result<()> {
 }
 
 #[test]
-fn release_upgrade_keeps_a_static_quorum() -> Result<()> {
+fn a_change_of_release_keeps_a_static_quorum() -> Result<()> {
     let cluster = ready_cluster(Topology::combined(1).quorum(Quorum::Static))?;
     let at = format!("localhost:{}", cluster.nodes()[0].port.context("broker")?);
+    let (done, text) =
+        features(&["--bootstrap-server", &at, "downgrade", "--release-version", "4.3", "--dry-run"])?;
+    ensure!(done && text.contains("metadata.version can be downgraded"), "{text}");
     let (done, text) = features(&["--bootstrap-server", &at, "upgrade", "--release-version", "4.4"])?;
     ensure!(
         done && text.contains("kraft.version stays at 0") && !text.contains("kraft.version was"),
