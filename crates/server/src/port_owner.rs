@@ -12,7 +12,9 @@ fn describe(usage: &PortUsage, port: u16, alternative: &str) -> String {
     let name = |owner: &PortOwner| format!("process {} ({})", owner.pid, owner.name);
     let (cause, next) = match usage {
         PortUsage::Listener(owner) => {
-            let owner = owner.as_ref().map_or("another user's process".to_owned(), name);
+            let owner = owner
+                .as_ref()
+                .map_or("a process that is exiting or belongs to another user".to_owned(), name);
             (format!("is taken by {owner}"), format!("stop it, or {alternative}"))
         }
         PortUsage::Outgoing(owner) => {
