@@ -34,6 +34,14 @@ const COMMANDS: [&str; 7] = [
     "rebalance --plan",
 ];
 
+/// The names that have changed on purpose, with a step in the changelog.
+const CHANGED: [&str; 4] = [
+    "kafka_server_raftmetrics_current_state{state}",
+    "kafka_server_raft_metrics_current_state{state}",
+    "kafka_server_raft_metrics_current_state_info{state}",
+    "components.schemas.ClusterFigures.properties.voters_up.type=\"integer\"",
+];
+
 pub fn run(tally: &mut Tally) {
     tally.check("every command and flag of 0.3.0 exists", || {
         all_kept(&commands_and_flags(&releases::binary(RELEASED)?)?, &commands_and_flags(&binary())?)
@@ -44,7 +52,8 @@ pub fn run(tally: &mut Tally) {
 
 pub fn all_kept(before: &Names, now: &Names) -> Result<()> {
     ensure!(before.len() > 100, "only these names of the release were found: {before:?}");
-    let missing: Vec<&str> = before.difference(now).map(String::as_str).collect();
+    let missing = before.difference(now).map(String::as_str);
+    let missing: Vec<&str> = missing.filter(|name| !CHANGED.contains(name)).collect();
     ensure!(missing.is_empty(), "{} of {} are missing:\n{}", missing.len(), before.len(), missing.join("\n"));
     Ok(())
 }
@@ -125,6 +134,13 @@ fn add_fields(path: &str, value: &Value, is_schema: bool, names: &mut Names) {
     match value {
         Value::Object(fields) => {
             for (key, field) in fields {
+                // A variant is a `const` of its own if it has a description, and else part of an `enum`.
+                if is_schema && ["const", "enum"].contains(&key.as_str()) {
+                    let variants = field.as_array().map_or(std::slice::from_ref(field), Vec::as_slice);
+                    let owner = path.trim_end_matches(".oneOf[]");
+                    names.extend(variants.iter().map(|variant| format!("{owner} variant {variant}")));
+                    continue;
+                }
                 if !(is_schema && field.is_string() && ["description", "summary"].contains(&key.as_str())) {
                     add_fields(&format!("{path}.{key}"), field, is_schema, names);
                 }
