@@ -287,7 +287,7 @@ impl<'a> Cluster<'a> {
             let (until, mut timeline) = (self.now(), self.timeline());
             // A stopping leader waits only briefly for a follower that another fault holds up.
             let stopped = if episode.len() > 1 { step.fault.stops() } else { Vec::new() };
-            let ended = step.fault.kills().into_iter().chain(stopped);
+            let ended = step.fault.kills().into_iter().chain(stopped).chain(step.fault.disguises(episode));
             timeline.incidents.outages.extend(ended.map(|node| Outage { node, from, until }));
             let session = timeline.session;
             let cut_off = step.fault.cuts_off().filter(|_| until - from > session);

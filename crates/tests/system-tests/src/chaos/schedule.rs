@@ -248,6 +248,19 @@ impl Fault {
         }
     }
 
+    /// The broker that this fault makes look dead. It is known to be alive for as long as it has a replication connection, so that
+    /// needs another fault of the episode which ends those.
+    pub fn disguises(&self, episode: &[Step]) -> Option<i32> {
+        let ends_connections = |fault: &Fault| {
+            !fault.kills().is_empty()
+                || !fault.stops().is_empty()
+                || matches!(fault, Fault::Partition { reset: true, .. })
+        };
+        (*self == Fault::ResetControllerConnections
+            && episode.iter().any(|step| ends_connections(&step.fault)))
+        .then_some(NODES[VOTERS.len()])
+    }
+
     /// The node that this fault keeps from reaching any controller.
     pub fn cuts_off(&self) -> Option<i32> {
         match *self {

@@ -94,7 +94,8 @@ fn topics(system: System) -> Result<()> {
     nodes.kill(3)?;
     programs::until("short of replicas", SOON, || {
         let text = topics(&["--describe", "--under-replicated-partitions"])?;
-        let count = |topic: &str| text.lines().filter(|row| field(row, "Topic").is_ok_and(|it| it == topic)).count();
+        let count =
+            |topic: &str| text.lines().filter(|row| field(row, "Topic").is_ok_and(|it| it == topic)).count();
         Ok((count("even"), count("placed")) == (12, 2))
     })?;
     let text = topics(&["--describe", "--under-replicated-partitions", "--topic", "even"])?;
