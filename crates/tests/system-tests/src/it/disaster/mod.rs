@@ -215,11 +215,11 @@ fn ensure_values(nodes: &Nodes, topic: &str, expected: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Fails if the cluster has a topic other than those of the coordinators.
+/// Fails if the cluster has a topic other than those of the coordinators and the audit log.
 fn ensure_no_topic(nodes: &Nodes) -> Result<()> {
     let topics = nodes.view()?.partitions.into_keys().map(|(topic, _)| topic);
-    let created: Vec<String> =
-        topics.filter(|topic| topic != "__consumer_offsets" && topic != "__transaction_state").collect();
+    let internal = ["__consumer_offsets", "__transaction_state", "__ottla_audit"];
+    let created: Vec<String> = topics.filter(|topic| !internal.contains(&topic.as_str())).collect();
     ensure!(created.is_empty(), "the command has created {created:?}");
     Ok(())
 }
