@@ -160,6 +160,18 @@ pub const ENTRIES: &[Expected] = &[
         What::Lines(&["-out| kraft.version can be upgraded to 1.", "+err| kraft.version stays at 0. *"]),
         "Ottla makes a static quorum dynamic only on request (KAFKA-21426)",
     ),
+    tool(
+        "kafka-features",
+        "*downgrade --release-version 4.2 --dry-run",
+        What::Lines(&[
+            "-out| Can not downgrade * Invalid update version 1 for feature kraft.version. *",
+            "-err| 7 out of 7 operation(s) failed.",
+            "+out| Can not downgrade * Unsupported metadata.version downgrade from 30 to 29. *",
+            "+err| kraft.version stays at 0. *",
+            "+err| 6 out of 6 operation(s) failed.",
+        ]),
+        "Ottla leaves a static quorum out of the downgrade, which kraft.version=1 would always fail",
+    ),
     // kafka-metadata-quorum
     tool(
         "kafka-metadata-quorum",
