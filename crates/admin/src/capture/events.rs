@@ -54,11 +54,13 @@ impl Events {
             // The caller must see that a topic was absent, because its partitions need new seeks when it returns.
             let is_known =
                 |name: &String| self.delivered.get(name).is_some_and(|(id, _)| *id == topics[name].id);
-            let replaced = self.queue.pop_back_if(|last| {
+            let is_replaced = |last: &mut Queued| {
                 matches!(&last.event, CaptureEvent::Topics(last)
                     if topics.keys().all(|name| last.contains_key(name) || !is_known(name)))
-            });
-            self.bytes -= replaced.map_or(0, |last| last.bytes);
+            };
+            while let Some(last) = self.queue.pop_back_if(is_replaced) {
+                self.bytes -= last.bytes;
+            }
             bytes += topics.len() * EVENT_BYTES;
         }
         self.points += usize::from(matches!(event, CaptureEvent::Point(_)));

@@ -163,7 +163,7 @@ impl State {
         if self.is_stopped {
             return Ok(());
         }
-        let (mut touched, mut result) = (HashSet::new(), Ok(()));
+        let (mut touched, mut failed, mut result) = (HashSet::new(), HashSet::new(), Ok(()));
         for partition in changed {
             let key = (partition.topic_id(), partition.index());
             let (address, dir) = (Arc::as_ptr(&partition).addr(), partition.dir());
@@ -195,7 +195,9 @@ impl State {
             let known = match self.fetcher(replicas, route) {
                 Ok(known) => known,
                 Err(error) => {
-                    replicas.brokers().notify_fetcher(&partition);
+                    if failed.insert(address) {
+                        replicas.brokers().notify_fetcher(&partition);
+                    }
                     result = Err(error);
                     continue;
                 }

@@ -135,8 +135,10 @@ fn a_seek_does_not_apply_to_a_topic_that_the_caller_has_not_seen() {
 #[test]
 fn the_caller_sees_the_absence_of_a_topic_that_has_returned() {
     let mut state = sought(None);
-    state.set_topics(&BTreeMap::new(), Some(BTreeMap::new()));
-    set_topic(&mut state, 1);
+    for _ in 0..3 {
+        state.set_topics(&BTreeMap::new(), Some(BTreeMap::new()));
+        set_topic(&mut state, 1);
+    }
     set_topic(&mut state, 1);
     assert_eq!(events(&mut state), ["topics", "topics"]);
 }
