@@ -116,11 +116,13 @@ fn console(image: &Image) -> Result<()> {
     let (status, body) = network.host("kafka").get(&format!("http://localhost:8781{records}"), &[])?;
     ensure!(status == 200, "from loopback: {status} {body}");
     node.stop()?;
-    // The second is how the released image published its console.
-    for variable in [("KAFKA_OTTLA_OPS_ANONYMOUS", "all"), ("KAFKA_OTTLA_OPS_LISTENER", "0.0.0.0:8781")] {
+    // A listener on all addresses does not publish the records by itself.
+    let cases =
+        [(("KAFKA_OTTLA_OPS_ANONYMOUS", "all"), 200), (("KAFKA_OTTLA_OPS_LISTENER", "0.0.0.0:8781"), 403)];
+    for (variable, expected) in cases {
         let node = start(image, &spec.clone().with(&[variable]), &network)?;
         let (status, body) = remote(records)?;
-        ensure!(status == 200, "with {variable:?}: {status} {body}");
+        ensure!(status == expected, "with {variable:?}: {status} {body}");
         node.stop()?;
     }
     // The health check finds another port, and works without one.

@@ -34,7 +34,8 @@ pub fn run() -> Result<()> {
     };
     issue(365)?;
     let mut rig = Rig::new(&Program::of(System::Ottla), &dir, 1)?;
-    let [port] = free_ports()?;
+    // The node has not bound its own three ports yet.
+    let [.., port] = free_ports::<4>()?;
     let (plain, controller) = (rig.nodes[0].port, rig.nodes[0].controller_port);
     let clients = format!("PLAINTEXT://127.0.0.1:{plain},SSL://127.0.0.1:{port}");
     rig.nodes[0].set("listeners", format!("{clients},CONTROLLER://127.0.0.1:{controller}"));

@@ -47,7 +47,7 @@ pub fn run() -> Result<()> {
         (0..200).try_for_each(|_| client.produce("events", &[0], &batch).map(drop))
     };
     let mirror = |arguments: &[&str]| process::checked(&mut ottla("mirror", arguments, &standby)?, TIMEOUT);
-    mirror(&["create", "dr", "--source", &format!("127.0.0.1:{}", source.node(1).port)])?;
+    mirror(&["create", "dr", "--no-acls", "--source", &format!("127.0.0.1:{}", source.node(1).port)])?;
     let [port] = free_ports()?;
     let (url, address) = (format!("file://{}", dir.join("store").display()), format!("127.0.0.1:{port}"));
     let start_backup = |source: &Rig| {
