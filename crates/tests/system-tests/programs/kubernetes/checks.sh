@@ -133,8 +133,8 @@ bad_secrets() {
 unsafe_scale_down() {
   local upgrade=(upgrade kafka "$CHART" --set pools.controller.replicas=2)
   refused "add --set 'removeNodes={2}'" "${upgrade[@]}"
-  # The topic has three replicas, so there is nowhere to move them.
-  refused "orders" "${upgrade[@]}" --set 'removeNodes={2}'
+  # The topics have three replicas, so there is nowhere to move them.
+  refused "every other broker already has a replica" "${upgrade[@]}" --set 'removeNodes={2}'
   helm upgrade kafka "$CHART" --set pools.broker.replicas=1 --wait --timeout 15m
   refused "would stop kafka-broker-0" rollback kafka 1
   # Helm leaves the release in the state pending-rollback. This is the fix that the message gives.
