@@ -17,6 +17,8 @@ const INTERNAL = ['__consumer_offsets', '__transaction_state', '__share_group_st
 const properties = {
   'default.replication.factor': 1,
   'min.insync.replicas': 1,
+  // The audit topic has a replica on every broker of so small a cluster, so none could be drained.
+  'ottla.audit.enable': false,
   'group.streams.max.session.timeout.ms': 300_000,
   'group.streams.session.timeout.ms': 300_000,
   // Small fetches make a throttle take hold after the first records.

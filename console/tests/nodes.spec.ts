@@ -60,8 +60,9 @@ async function openRebalance(page: Page, topic: string, throttle: string) {
 }
 
 test.describe('three brokers', () => {
-  // Small fetches make the throttle take hold after the first records.
-  test.use({ clusterOptions: { nodes: 3, properties: { 'broker.rack': RACK, 'replica.fetch.max.bytes': 100_000 } } });
+  // Small fetches make the throttle take hold after the first records. The tests place every replica themselves.
+  const properties = { 'broker.rack': RACK, 'replica.fetch.max.bytes': 100_000, 'ottla.audit.enable': false };
+  test.use({ clusterOptions: { nodes: 3, properties } });
 
   test('lists nodes, the quorum and features, and shows the details of a node', async ({ page, cluster }) => {
     await pile(cluster, 'listed');

@@ -288,12 +288,12 @@ test.describe('a secured cluster', () => {
     await cluster.shell(`PASSWORD=${third}\n${command}`);
     await works(512, third).toBe(true);
 
-    await cluster.api('/api/scram-users/set', {
-      body: { name: HOSTILE, password: first, mechanisms: ['SCRAM-SHA-512'] },
-    });
+    // SCRAM allows only ASCII in names.
+    const name = HOSTILE.replace(/[^ -~]/g, '').trim();
+    await cluster.api('/api/scram-users/set', { body: { name, password: first, mechanisms: ['SCRAM-SHA-512'] } });
     await expect(rows(page, 'Users')).toHaveCount(2);
     await inspect(page, 'users');
-    await click(page, `Delete user: ${HOSTILE}`);
+    await click(page, `Delete user: ${name}`);
     await cluster.shell(await reviewChange(page));
     await click(page, 'Cancel');
     await click(page, 'Delete user: carol');
