@@ -10,7 +10,7 @@ use super::prometheus::Prometheus;
 use crate::batch::{self, Batch};
 use crate::cluster::rig::{Program, Rig, TIMEOUT};
 use crate::process::{self, scratch};
-use crate::server::{System, free_ports};
+use crate::server::System;
 
 pub const ALERTS: &[&str] = &[
     "OttlaAuditEventsUnstored",
@@ -34,13 +34,11 @@ pub fn run() -> Result<()> {
     };
     issue(365)?;
     let mut rig = Rig::new(&Program::of(System::Ottla), &dir, 1)?;
-    // The node has not bound its own three ports yet.
-    let [.., port] = free_ports::<4>()?;
-    let (plain, controller) = (rig.nodes[0].port, rig.nodes[0].controller_port);
-    let clients = format!("PLAINTEXT://127.0.0.1:{plain},SSL://127.0.0.1:{port}");
-    rig.nodes[0].set("listeners", format!("{clients},CONTROLLER://127.0.0.1:{controller}"));
-    rig.nodes[0].set("advertised.listeners", clients);
-    rig.nodes[0].set("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT");
+    // With TLS on a client listener, the scraper would need a login.
+    rig.nodes[0].set("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL");
+    rig.nodes[0].set("ssl.endpoint.identification.algorithm", "");
+    rig.nodes[0].set("ssl.truststore.type", "PEM");
+    rig.nodes[0].set("ssl.truststore.location", dir.join("cert").display());
     rig.nodes[0].set("ssl.keystore.type", "PEM");
     rig.nodes[0].set("ssl.keystore.location", dir.join("node.pem").display());
     let warehouse = dir.join("warehouse");
