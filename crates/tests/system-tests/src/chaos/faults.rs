@@ -115,12 +115,13 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             let led = partitions.filter(|(_, partition)| partition.replicas.first() == Some(&node.id));
             let led: Vec<String> = led.map(|((topic, index), _)| format!("{topic}-{index}")).collect();
             if kill { node.kill() } else { cluster.spare(node.id, || node.stop()) }?;
-            let inflict = match damage {
-                Damage::State => files::damage_state,
-                Damage::Segment => files::damage_segment,
-                Damage::Bit => files::change_bit,
+            let (data, mut changed) = (node.data(), None);
+            let done = match damage {
+                Damage::State => files::damage_state(&data, &led, seed)?,
+                Damage::Segment => files::damage_segment(&data, &led, seed)?,
+                Damage::Bit => changed.insert(files::change_bit(&data, &led, seed)?).describe(),
             };
-            cluster.note(&format!("{} of node {}", inflict(&node.data(), &led, seed)?, node.id));
+            cluster.note(&format!("{done} of node {}", node.id));
             hold();
             node.start()?;
             if damage != Damage::State {
@@ -128,7 +129,7 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
                 hold();
                 wait_until_repaired(node)?;
             }
-            Ok(())
+            changed.map_or(Ok(()), |bit| bit.undo_if_unread(&data))
         }
         Fault::ExhaustDescriptors(id) => host::without_descriptors(cluster.node(id).pid()?, || {
             hold();

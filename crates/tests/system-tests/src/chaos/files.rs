@@ -1,6 +1,7 @@
 //! Removes or damages one file of a stopped node: a segment, or the state that is kept beside the segments.
 
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -87,7 +88,7 @@ pub fn damage_state(data: &Path, led: &[String], seed: u64) -> Result<String> {
 
 /// Changes one bit, and returns which. The file is a segment, a state file, or a segment or snapshot of the metadata log. In half of
 /// the segments it is a bit that no CRC covers.
-pub fn change_bit(data: &Path, led: &[String], seed: u64) -> Result<String> {
+pub fn change_bit(data: &Path, led: &[String], seed: u64) -> Result<ChangedBit> {
     let (random, mut candidates) = (&mut Random::new(seed), files(data)?);
     let has = |file: &Path, parts: &[&str]| parts.iter().any(|part| file.to_string_lossy().ends_with(part));
     match random.below(4) {
@@ -120,8 +121,36 @@ pub fn change_bit(data: &Path, led: &[String], seed: u64) -> Result<String> {
     }
     let bit = random.below(8);
     contents[position] ^= 1 << bit;
-    fs::write(data.join(file), contents)?;
-    Ok(format!("changed bit {bit} at position {position} of {}", file.display()))
+    fs::write(data.join(file), &contents)?;
+    Ok(ChangedBit { file: file.clone(), position, bit, contents })
+}
+
+/// What [`change_bit`] has done.
+pub struct ChangedBit {
+    file: PathBuf,
+    position: usize,
+    bit: usize,
+    /// The whole file after the change.
+    contents: Vec<u8>,
+}
+
+impl ChangedBit {
+    pub fn describe(&self) -> String {
+        format!("changed bit {} at position {} of {}", self.bit, self.position, self.file.display())
+    }
+
+    /// Changes the bit back if it is still in the metadata log. That log is not scrubbed, and a node does not read the
+    /// records before its snapshot.
+    pub fn undo_if_unread(&self, data: &Path) -> Result<()> {
+        let path = data.join(&self.file);
+        let is_metadata =
+            self.file.starts_with(format!("{METADATA}-0")) && path.extension().is_some_and(|it| it == "log");
+        if is_metadata && fs::read(&path).is_ok_and(|now| now.starts_with(&self.contents)) {
+            let byte = self.contents[self.position] ^ (1 << self.bit);
+            fs::OpenOptions::new().write(true).open(path)?.write_all_at(&[byte], self.position as u64)?;
+        }
+        Ok(())
+    }
 }
 
 /// Damages a segment that `seed` chooses, and returns what it did. It prefers the partitions in `led`, as [`damage_state`] does.
