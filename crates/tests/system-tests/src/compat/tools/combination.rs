@@ -99,6 +99,10 @@ impl World {
             .with("share.coordinator.state.topic.num.partitions", "1")
             .with("share.coordinator.state.topic.replication.factor", "1")
             .with("share.coordinator.state.topic.min.isr", "1");
+        if combination.node == System::Ottla {
+            // The audit topic would be in every list of topics, and change the order of the others.
+            site = site.with("ottla.audit.enable", "false");
+        }
         let login;
         [site.port, site.controller_port, login] = ports;
         let site = stage.configure(site, combination.node, login);

@@ -155,8 +155,14 @@ pub fn memory() -> Result<()> {
             total >> 20
         );
         print_usage(node)?;
-        // The budget of responses may close the connections that have waited longest.
-        consumers.iter_mut().skip(5_000).step_by(500).try_for_each(SlowConsumer::finish)?;
+        // The budget of responses closes the connections that have waited longest. How many depends on the timing.
+        for (age, consumer) in consumers.iter_mut().rev().enumerate().step_by(1000) {
+            if let Err(error) = consumer.finish() {
+                let is_evicted = error.root_cause().to_string() == "the node closed the connection"
+                    && node.log().contains("it is slow to read its responses");
+                ensure!(age > 0 && is_evicted, "with {age} newer consumers: {error:#}");
+            }
+        }
         drop((consumers, senders));
         probes.advance().context("after the slow clients have left")?;
         drop(probes);

@@ -100,6 +100,12 @@ pub const ENTRIES: &[Expected] = &[
         REFUSED,
     ),
     // Others, for a user who is denied.
+    server(
+        "kafka-configs",
+        "*--describe --broker 1 --all",
+        What::Lines(&["+out|   ottla.audit.enable=false *"]),
+        "Ottla lists a setting of its own if the node's file has it",
+    ),
     tool(
         "kafka-configs",
         "*{s}*[password=mine]'",

@@ -258,7 +258,12 @@ pub const ENTRIES: &[Expected] = &[
     tool(
         "kafka-reassign-partitions",
         "*/seven.json --command-config *",
-        What::Lines(&["+err| the cluster has no live node 7"]),
-        "Ottla reports the cause of a timeout",
+        What::Lines(&[
+            "-exit 1",
+            "+exit 0",
+            "-out| Error: *TimeoutException: *",
+            "+out| Clearing topic-level throttles on topic rp-a",
+        ]),
+        "Ottla warns of a broker that is down, and clears the other throttles",
     ),
 ];
